@@ -95,7 +95,7 @@ fn measure_table() -> Result<(), Box<dyn Error>> {
     let mut encoded = 0;
     image.encode(|part| {
         encoded += part.len();
-        Ok::<(), std::convert::Infallible>(())
+        Ok::<(), !>(())
     })?;
     println!("image taken in {imaged:?}; encoded to {encoded} octets in {:?}", begin.elapsed() - imaged);
     Ok(())

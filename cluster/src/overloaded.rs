@@ -32,5 +32,5 @@ pub use tunnel::IpsecMode;
 use crate::extensions::Undecodable;
 
 fn require(is_valid: bool, what: &'static str) -> Result<(), Undecodable> {
-    is_valid.then_some(()).ok_or(Undecodable::Field(what))
+    is_valid.ok_or(Undecodable::Field(what))
 }

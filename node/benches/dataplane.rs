@@ -2,6 +2,7 @@
 //!
 //! Lookups go through all sessions in a scattered order, so the larger tables do not fit the caches.
 
+use std::assert_matches;
 use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -126,7 +127,7 @@ fn decap(criterion: &mut Criterion) {
         group.bench_function(BenchmarkId::from_parameter(length), |b| {
             b.iter(|| {
                 let verdict = uplink::classify(&mut table, &POLICY, lac(), black_box(&mut datagram), 7);
-                assert!(matches!(verdict, UplinkAction::Packet { .. }));
+                assert_matches!(verdict, UplinkAction::Packet { .. });
             });
         });
     }

@@ -86,7 +86,7 @@ pub fn run(
                                 node can be restarted with the new configuration");
                 return Ok(ExitCode::FAILURE);
             }
-            never = startup_status::unblock_service_manager(is_member) => match never {},
+            never = startup_status::unblock_service_manager(is_member) => never,
         };
         let (shared, process) = (node.shared.clone(), node.process.clone());
         let backend = Arc::new(NodeBackend::new(

@@ -2,6 +2,7 @@
 
 mod packet_harness;
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
@@ -125,9 +126,7 @@ fn control_messages_are_sharded_by_tunnel_and_sccrqs_by_source_port() {
         let foreign = Lac::new("127.0.0.1:0");
         foreign.send(&zlb(0), lns.address());
         let message = lns.next(usize::from(foreign.address().port()) % SHARDS);
-        assert!(
-            matches!(message, InboundMessage::Control { tunnel: 0, from, .. } if from == foreign.address())
-        );
+        assert_matches!(message, InboundMessage::Control { tunnel: 0, from, .. } if from == foreign.address());
     }
 }
 

@@ -1,6 +1,8 @@
 //! The packet threads with a TUN device, each test in a network namespace of its own. Needs root.
 
 mod packet_harness;
+use std::assert_matches;
+
 #[path = "dataplane_root/uplink.rs"]
 mod uplink;
 
@@ -95,7 +97,7 @@ fn tun_device_is_configured_and_removed_on_shutdown() {
     let routes = ip("route show dev hf0");
     assert!(routes.contains("10.77.0.0/16") && routes.contains("10.99.0.1"), "{routes}");
     let busy = Tun::open(&config(), SHARDS).expect_err("the name is taken");
-    assert!(matches!(&busy, TunError::Busy { name } if name == "hf0"), "{busy}");
+    assert_matches!(&busy, TunError::Busy { name } if name == "hf0", "{busy}");
     lns.dataplane.shutdown();
     drop(lns);
     assert!(!ip("link show").contains("hf0"));
@@ -107,7 +109,7 @@ fn existing_tun_device_is_reported_as_busy() {
     let _guard = enter_new_namespace();
     ip("tuntap add dev hf0 mode tun");
     let busy = Tun::open(&config(), SHARDS).expect_err("the device already exists");
-    assert!(matches!(&busy, TunError::Busy { name } if name == "hf0"), "{busy}");
+    assert_matches!(&busy, TunError::Busy { name } if name == "hf0", "{busy}");
 }
 
 #[test]
@@ -117,7 +119,7 @@ fn duplicate_route_is_named_in_the_error() {
     let mut config = config();
     config.routes.push(config.routes[0]);
     let error = Tun::open(&config, 1).expect_err("twice the same route");
-    assert!(matches!(&error, TunError::Route { route, .. } if *route == config.routes[0].into()), "{error}");
+    assert_matches!(&error, TunError::Route { route, .. } if *route == config.routes[0].into(), "{error}");
     assert!(!ip("link show").contains("hf0"), "nothing is left behind");
 }
 
@@ -132,7 +134,7 @@ fn missing_cap_net_admin_gives_a_permission_error() {
         Tun::open(&config(), 1)
     });
     let error = opened.join().expect("no panic").expect_err("not permitted");
-    assert!(matches!(error, TunError::NotPermitted { .. }), "{error}");
+    assert_matches!(error, TunError::NotPermitted { .. }, "{error}");
 }
 
 #[test]
@@ -331,7 +333,7 @@ fn control_messages_still_arrive_after_the_tun_device_is_deleted() {
     lns.wait_for_drops(DropReason::TunRefused, 1);
     lac.send(&zlb(TUNNEL), lns.address());
     let message = lns.next(tunnel_id(TUNNEL).shard(SHARDS));
-    assert!(matches!(message, holdfast_io::InboundMessage::Control { tunnel: TUNNEL, .. }));
+    assert_matches!(message, holdfast_io::InboundMessage::Control { tunnel: TUNNEL, .. });
 }
 
 /// Outer packets are never fragmented, because several nodes share one source address. The sender gets an

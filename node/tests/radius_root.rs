@@ -1,5 +1,6 @@
 //! Tests a change of the route to a RADIUS server at run time, in its own network namespace. Needs root.
 
+use std::assert_matches;
 use std::net::UdpSocket;
 use std::process::Command;
 use std::sync::Arc;
@@ -80,5 +81,5 @@ fn source_address_of_requests_follows_the_current_route() {
         .finish_reply(SECRET, &request.authenticator())
         .expect("it fits");
     server.send_to(&response, from).expect("sent");
-    assert!(matches!(answer.recv_timeout(LONG_TIMEOUT), Ok(RadiusOutcome::Reply { .. })));
+    assert_matches!(answer.recv_timeout(LONG_TIMEOUT), Ok(RadiusOutcome::Reply { .. }));
 }

@@ -106,8 +106,8 @@ impl ControlHeader {
             self.nr,
         ];
         let mut octets = [0; CONTROL_HEADER_LEN];
-        for (pair, word) in octets.chunks_exact_mut(2).zip(words) {
-            pair.copy_from_slice(&word.to_be_bytes());
+        for (pair, word) in octets.as_chunks_mut().0.iter_mut().zip(words) {
+            *pair = word.to_be_bytes();
         }
         octets
     }

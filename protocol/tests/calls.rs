@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_protocol::avp::{Accm, CallErrors, ResultCode};
@@ -41,7 +42,7 @@ fn s_70_icrq_before_scccn_is_an_error_unless_reordered() {
     let early = body(10, &[(true, 0, 14, &[0x30, 0x03]), SERIAL]);
     assert_eq!(lns.send_with_ns(2, None, &early), []);
     lns.send(None, &Message::Scccn(Scccn { response: None }));
-    assert!(matches!(lns.events()[..], [Event::Established, Event::CallRequested { .. }]));
+    assert_matches!(lns.events()[..], [Event::Established, Event::CallRequested { .. }]);
     // An in-order ICRQ before the SCCCN is an error.
     let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
@@ -54,7 +55,7 @@ fn s_71_icrq_without_session_id_is_acknowledged_and_ignored() {
         let mut lns = ScriptedPeer::open();
         let ns = lns.ns;
         assert!(only_acknowledged(&lns.send_body(None, &body(10, avps)), ns + 1));
-        assert!(matches!(lns.events()[..], [Event::Fault(_)]));
+        assert_matches!(lns.events()[..], [Event::Fault(_)]);
     }
 }
 
@@ -68,10 +69,10 @@ fn s_72_reused_peer_session_id_ends_the_old_call() {
     let Some(Message::Cdn(cdn)) = &sent[0].message else { panic!() };
     assert_eq!(cdn.assigned_session_id, Some(session(0x4004)));
     let events = lns.events();
-    assert!(matches!(
+    assert_matches!(
         &events[..],
         [Event::CallClosed { reason: CallEnd::Replaced, .. }, Event::CallRequested { .. }]
-    ));
+    );
     lns.connection.accept_call(lns.now, session(0x3003), session(0x4005)).expect("offered");
     assert_eq!(lns.connection.call_of_peer(session(0x3003)), Some(session(0x4005)));
 }
@@ -80,7 +81,7 @@ fn s_72_reused_peer_session_id_ends_the_old_call() {
 fn s_73_icrq_with_nonzero_header_session_id_is_accepted() {
     let mut lns = ScriptedPeer::open();
     lns.send(Some(99), &icrq(0x3003));
-    assert!(matches!(lns.events()[..], [Event::CallRequested { .. }]));
+    assert_matches!(lns.events()[..], [Event::CallRequested { .. }]);
 }
 
 #[test]
@@ -100,9 +101,7 @@ fn s_75_an_iccn_without_speed_or_framing_connects_the_call() {
     for (avps, expected) in [(&[speed][..], 256), (&[framing], 0), (&[], 0)] {
         let mut lns = ScriptedPeer::with_call(false);
         lns.send_body(Some(0x4004), &body(12, avps));
-        assert!(
-            matches!(&lns.events()[..], [Event::CallConnected { iccn, .. }] if iccn.tx_speed == expected)
-        );
+        assert_matches!(&lns.events()[..], [Event::CallConnected { iccn, .. }] if iccn.tx_speed == expected);
     }
 }
 
@@ -150,10 +149,10 @@ fn s_78_cdn_with_header_session_0_is_matched_by_peer_session_id() {
         let mut lns = ScriptedPeer::with_call(connected);
         let ns = lns.ns;
         assert!(only_acknowledged(&lns.send(None, &cdn(Some(0x3003))), ns + 1));
-        assert!(matches!(
+        assert_matches!(
             lns.events()[..],
             [Event::CallClosed { local: Some(_), reason: CallEnd::Peer(Some(_)), .. }]
-        ));
+        );
     }
 }
 
@@ -162,7 +161,7 @@ fn call_cancelled_before_the_icrp_cannot_be_accepted() {
     let mut lns = ScriptedPeer::open();
     lns.send(None, &icrq(0x3003));
     lns.send(None, &cdn(Some(0x3003)));
-    assert!(matches!(lns.events()[..], [Event::CallRequested { .. }, Event::CallClosed { local: None, .. }]));
+    assert_matches!(lns.events()[..], [Event::CallRequested { .. }, Event::CallClosed { local: None, .. }]);
     let late = lns.connection.accept_call(lns.now, session(0x3003), session(0x4004));
     assert_eq!(late, Err(CallError::Unknown));
 }
@@ -263,8 +262,8 @@ fn lac_call_times_out_without_icrp() {
     let mut lac = ScriptedPeer::open_lac();
     lac.connection.place_call(lac.now, session(0x3003), dial(7)).expect("free");
     let sent = lac.drain();
-    assert!(matches!(&sent[..], [SentMessage { message: Some(Message::Icrq(icrq)), .. }]
-        if icrq.assigned_session_id == session(0x3003)));
+    assert_matches!(&sent[..], [SentMessage { message: Some(Message::Icrq(icrq)), .. }]
+        if icrq.assigned_session_id == session(0x3003));
     lac.send(None, &Message::Hello);
     let sent = lac.wait(Duration::from_secs(60));
     let cdn: Vec<_> = sent.into_iter().filter(|sent| matches!(sent.message, Some(Message::Cdn(_)))).collect();

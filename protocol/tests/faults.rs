@@ -2,6 +2,8 @@
 
 mod support;
 
+use std::assert_matches;
+
 use holdfast_protocol::avp::{Avp, Context, FaultKind, Hiding, hide};
 use holdfast_protocol::header::ControlHeader;
 use holdfast_protocol::iana::attribute;
@@ -54,7 +56,7 @@ fn s_53_unknown_avp_without_m_bit_is_ignored() {
     let mut lns = ScriptedPeer::with_call(false);
     let optional = (false, 0, 999, &b"?"[..]);
     lns.send_body(Some(0x4004), &body(12, &[optional, SPEED, FRAMING]));
-    assert!(matches!(lns.events()[..], [Event::CallConnected { .. }]));
+    assert_matches!(lns.events()[..], [Event::CallConnected { .. }]);
 }
 
 #[test]
@@ -245,7 +247,7 @@ fn s_66_known_avp_in_the_wrong_message_is_ignored() {
     let mut lns = ScriptedPeer::open();
     let stray = (true, 0, 26, &[1, 4, 5, 0xd4][..]);
     lns.send_body(None, &body(10, &[stray, SESSION, SERIAL]));
-    assert!(matches!(lns.events()[..], [Event::CallRequested { .. }]));
+    assert_matches!(lns.events()[..], [Event::CallRequested { .. }]);
 }
 
 #[test]
@@ -340,5 +342,5 @@ fn speed_update_is_accepted_in_a_hidden_avp() {
     let random_vector = [0x80, 10, 0, 0, 0, 36, 7, 7, 7, 7];
     let (updates, faults) = send_csun(&mut lns, &[&hidden[..], &random_vector, &hidden].concat());
     assert_eq!(updates, [(0x4004, 256, 9)]);
-    assert!(matches!(faults[..], [FaultKind::Hidden { attribute: 97, .. }]), "{faults:?}");
+    assert_matches!(faults[..], [FaultKind::Hidden { attribute: 97, .. }]);
 }

@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_protocol::avp::ResultCode;
@@ -68,7 +69,7 @@ fn lac_after_ocrp() -> ScriptedPeer {
     lac.connection
         .accept_outgoing_call(lac.now, session(PEER_SESSION), session(LOCAL_SESSION))
         .expect("requested");
-    assert!(matches!(messages(lac.drain())[..], [Message::Ocrp(_)]));
+    assert_matches!(messages(lac.drain())[..], [Message::Ocrp(_)]);
     lac
 }
 
@@ -100,7 +101,7 @@ fn call_connects_despite_an_lns_restart_at_any_step() {
 fn ocrq_waits_for_the_tunnel_and_is_limited_to_peer_capabilities() {
     let mut lns = ScriptedPeer::lac(settings_without_secret());
     lns.connection.place_outgoing_call(lns.now, session(LOCAL_SESSION), ocrq(1)).expect("opening");
-    assert!(matches!(messages(lns.drain())[..], [Message::Sccrq(_)]));
+    assert_matches!(messages(lns.drain())[..], [Message::Sccrq(_)]);
     let sccrp = Sccrp { bearer: Some(1), framing: 2, ..sccrp() };
     let sent = messages(lns.send(None, &Message::Sccrp(sccrp)));
     let fitted = Ocrq { bearer_type: 1, framing_type: 2, ..ocrq(LOCAL_SESSION) };

@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_protocol::avp::{Context, Fault, Reaction, ResultCode};
@@ -98,7 +99,7 @@ fn s_20_missing_or_wrong_challenge_response_stops_the_tunnel() {
         let mut lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
         lns.drain();
         assert_eq!(expect_stopccn(&lns.send(None, &Message::Scccn(Scccn { response }))), (4, Some(0)));
-        assert!(matches!(lns.events()[..], [Event::Closed(CloseReason::Local(_))]));
+        assert_matches!(lns.events()[..], [Event::Closed(CloseReason::Local(_))]);
     }
     let mut lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
     lns.drain();
@@ -176,7 +177,7 @@ fn s_25_tunnel_times_out_without_scccn() {
     lns.connection.handle_input(lns.now, &zlb).expect("valid");
     assert_eq!(lns.wait(Duration::from_secs(59)), []);
     assert_eq!(expect_stopccn(&lns.wait(Duration::from_secs(1))), (1, Some(0)));
-    assert!(matches!(lns.events()[..], [Event::Closed(CloseReason::Local(_))]));
+    assert_matches!(lns.events()[..], [Event::Closed(CloseReason::Local(_))]);
 }
 
 #[test]
@@ -235,7 +236,7 @@ fn idle_tunnel_sends_hello_and_closes_if_it_is_unanswered() {
     lns.connection.note_received(lns.now);
     assert_eq!(lns.wait(Duration::from_secs(59)), []);
     let hello = lns.wait(Duration::from_secs(1));
-    assert!(matches!(hello[..], [SentMessage { message: Some(Message::Hello), .. }]));
+    assert_matches!(hello[..], [SentMessage { message: Some(Message::Hello), .. }]);
     assert_eq!(lns.wait(Duration::from_secs(30)).len(), 5);
     assert_eq!(lns.events(), []);
     lns.wait(Duration::from_secs(1));

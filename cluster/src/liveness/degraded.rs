@@ -66,7 +66,7 @@ impl Liveness {
     pub fn full(&self) -> BTreeSet<NodeId> {
         let reports_full =
             |(node, peer): (&NodeId, &Peer)| (peer.state == State::Alive && peer.disk_full).then_some(*node);
-        let own = Some(self.me).filter(|_| self.disk_full);
+        let own = self.disk_full.then_some(self.me);
         self.peers.iter().filter_map(reports_full).chain(own).collect()
     }
 

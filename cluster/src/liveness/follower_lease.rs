@@ -34,7 +34,7 @@ impl FollowerLease {
     /// Records a change of leader or term, which ends the lease. If this node was the leader (`led`), it has
     /// supported itself until `now`.
     pub(super) fn change_view(&mut self, now: Duration, led: bool) {
-        let own = Some(now).filter(|_| led);
+        let own = led.then_some(now);
         let given = self.of_leader.take().max(own);
         self.of_others = self.of_others.max(given.unwrap_or_default());
         self.lease_until = Duration::ZERO;

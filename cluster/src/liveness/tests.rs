@@ -5,6 +5,7 @@ mod isolation;
 mod lost_routes;
 mod sick;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -325,7 +326,7 @@ fn invalid_datagrams_are_rejected() {
     assert_eq!(liveness.handle_message(T0, NodeId::new(2), &[]), Err(ProbeError::UnknownKind));
     let long = vec![0; PROBE_OCTETS_MAX + 1];
     assert_eq!(liveness.handle_message(T0, NodeId::new(2), &long), Err(ProbeError::TooLong(long.len())));
-    assert!(matches!(liveness.handle_message(T0, NodeId::new(2), &[0xff]), Err(ProbeError::Malformed(_))));
+    assert_matches!(liveness.handle_message(T0, NodeId::new(2), &[0xff]), Err(ProbeError::Malformed(_)));
     assert_eq!(liveness.handle_message(T0, NodeId::new(9), &[]), Err(ProbeError::Stranger(NodeId::new(9))));
 }
 

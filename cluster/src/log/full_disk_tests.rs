@@ -1,5 +1,6 @@
 //! Tests of the Raft log on a full disk.
 
+use std::assert_matches;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -121,7 +122,7 @@ fn full_disk_uses_spare_segments_and_reports_it() {
         let rolled = segment(dir.path(), 2).exists();
         assert_eq!(log.reserve_in_use(), rolled, "entry {index}");
     };
-    assert!(matches!(error, LogError::Full { .. }), "{error}");
+    assert_matches!(error, LogError::Full { .. }, "{error}");
     assert!(segment(dir.path(), 3).exists(), "the whole reserve was used");
     drop(log);
 

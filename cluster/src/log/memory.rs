@@ -1,7 +1,5 @@
 //! An in-memory Raft log, for simulation and tests.
 
-use std::convert::Infallible;
-
 use raft::eraftpb::{ConfState, Entry, HardState};
 
 use super::entry_index::EntryCollector;
@@ -47,7 +45,7 @@ impl MemoryLog {
 
     fn store_image(&mut self, image: &TableImage) {
         self.parts.clear();
-        let encoded: Result<(), Infallible> = image.encode(|part| {
+        let encoded: Result<(), !> = image.encode(|part| {
             self.parts.push(part.to_vec());
             Ok(())
         });

@@ -1,5 +1,6 @@
 //! Tests of the Raft log on disk: crashes, torn writes, corruption, format versions, locking and snapshots.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -218,12 +219,12 @@ fn corrupt_or_missing_sealed_segment_is_refused() {
     drop(log);
     assert!(segment(dir.path(), 3).exists());
     flip_bit(&segment(dir.path(), 1), 9_000);
-    assert!(matches!(open(dir.path()), Err(LogError::Damaged { .. })));
+    assert_matches!(open(dir.path()), Err(LogError::Damaged { .. }));
     flip_bit(&segment(dir.path(), 1), 9_000);
     for missing in [1, 2] {
         let dir = copy(dir.path());
         fs::remove_file(segment(dir.path(), missing)).expect("removes");
-        assert!(matches!(open(dir.path()), Err(LogError::Damaged { .. })), "segment {missing}");
+        assert_matches!(open(dir.path()), Err(LogError::Damaged { .. }), "segment {missing}");
     }
     let message = {
         fs::write(segment(dir.path(), 2), b"nonsense").expect("writes");
@@ -242,7 +243,7 @@ fn newer_file_version_is_reported() {
     let file = fs::OpenOptions::new().write(true).open(segment(dir.path(), 1)).expect("opens");
     file.write_all_at(&7u32.to_le_bytes(), 8).expect("writes");
     let error = open(dir.path()).expect_err("is newer");
-    assert!(matches!(error, LogError::NewerVersion { found: 7, .. }), "{error}");
+    assert_matches!(error, LogError::NewerVersion { found: 7, .. }, "{error}");
 }
 
 #[test]
@@ -256,7 +257,7 @@ fn directory_rejects_a_second_process_or_another_node() {
     drop(log);
     let mut log = open(dir.path()).expect("lock released");
     let error = log.bootstrap(2, &members());
-    assert!(matches!(error, Err(LogError::OtherNode { found: 1, expected: 2, .. })));
+    assert_matches!(error, Err(LogError::OtherNode { found: 1, expected: 2, .. }));
 }
 
 #[test]
@@ -265,7 +266,7 @@ fn uncreatable_directory_is_reported_as_not_writable() {
     let file = dir.path().join("file");
     fs::write(&file, b"").expect("writes");
     let error = open(&file.join("data")).expect_err("not a directory");
-    assert!(matches!(error, LogError::NotWritable { .. }), "{error}");
+    assert_matches!(error, LogError::NotWritable { .. }, "{error}");
 }
 
 pub(super) fn finish_snapshot(log: &mut DiskLog) -> Result<u64, String> {

@@ -1,5 +1,7 @@
 //! Tests of replication with three and five members in one process, over a faulty network.
 
+use std::assert_matches;
+
 use super::test_cluster::TestCluster;
 use super::{MemberChange, Members, MembersError, TransferError};
 use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, Move};
@@ -138,9 +140,7 @@ fn extensions_need_their_table_version_and_survive_a_snapshot() {
     let mut net = TestCluster::new(1, &[1, 2, 3]);
     net.node(1).propose_extended(1, command.clone()).expect("room");
     assert_eq!(net.node(1).waiting(), 0);
-    assert!(
-        matches!(net.node(1).poll_output(), Some(crate::Output::Verdict { token: 1, verdict }) if !verdict.is_accepted())
-    );
+    assert_matches!(net.node(1).poll_output(), Some(crate::Output::Verdict { token: 1, verdict }) if !verdict.is_accepted());
 
     net.run_until("the newest version", |net| net.all_use_version(crate::limits::COMMAND_VERSION));
     net.kill(3);

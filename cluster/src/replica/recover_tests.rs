@@ -1,5 +1,6 @@
 //! Tests of recovering a cluster from one surviving node's log.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use prost::Message as _;
@@ -65,18 +66,19 @@ fn recovered_node_commits_its_whole_log_and_becomes_leader() {
     assert_eq!((replica.table().tunnel_count(), replica.table().generation()), (1, generation));
     replica.tick(Duration::ZERO, Duration::ZERO).expect("ticks");
     drop(replica);
-    assert!(matches!(survivor(dir.path()), Err(RecoverError::Alone(node)) if node == NodeId::new(1)));
+    assert_matches!(survivor(dir.path()), Err(RecoverError::Alone(node)) if node == NodeId::new(1));
 }
 
 #[test]
 fn recovery_refuses_an_empty_log_a_removed_node_and_a_wrong_id() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    assert!(matches!(survivor(dir.path()), Err(RecoverError::Nothing)));
+    assert_matches!(survivor(dir.path()), Err(RecoverError::Nothing));
     write_survivor_log(dir.path(), &[2, 3]);
-    assert!(matches!(survivor(dir.path()), Err(RecoverError::Removed(node)) if node == NodeId::new(1)));
+    assert_matches!(survivor(dir.path()), Err(RecoverError::Removed(node)) if node == NodeId::new(1));
     let log = DiskLog::open_with(dir.path(), small_segments()).expect("opens");
-    assert!(
-        matches!(Survivor::read(log, NodeId::new(4)), Err(RecoverError::Log(_))),
+    assert_matches!(
+        Survivor::read(log, NodeId::new(4)),
+        Err(RecoverError::Log(_)),
         "the log belongs to another node"
     );
 }
@@ -132,16 +134,16 @@ fn repair_discards_entries_or_tunnels_even_on_a_standalone_node() {
         let log = DiskLog::open_with(dir.path(), small_segments()).expect("opens");
         Survivor::read_repaired(log, NodeId::new(1), &Repair::new(before, tunnels.to_vec()))
     };
-    assert!(matches!(repaired(None, &[]), Err(RepairError::Recover(RecoverError::Alone(_)))));
-    assert!(matches!(repaired(Some(3), &[]), Err(RepairError::BeyondLog { last: 2, .. })));
-    assert!(matches!(repaired(Some(2), &[unknown]), Err(RepairError::NoTunnel(_))));
+    assert_matches!(repaired(None, &[]), Err(RepairError::Recover(RecoverError::Alone(_))));
+    assert_matches!(repaired(Some(3), &[]), Err(RepairError::BeyondLog { last: 2, .. }));
+    assert_matches!(repaired(Some(2), &[unknown]), Err(RepairError::NoTunnel(_)));
     assert_eq!(repaired(Some(2), &[tunnel]).expect("repaired").table().applied(), 1);
 
     let survivor = repaired(None, &[tunnel, tunnel]).expect("repaired");
     assert_eq!(survivor.table().tunnel_count(), 0);
     assert!(survivor.table().resting_tunnels().any(|(id, _)| id == tunnel));
     survivor.begin_alone(0).expect("written");
-    assert!(matches!(repaired(Some(2), &[]), Err(RepairError::InSnapshot { snapshot: 3, .. })));
+    assert_matches!(repaired(Some(2), &[]), Err(RepairError::InSnapshot { snapshot: 3, .. }));
 }
 
 /// Returns a pair in which the leader, node 1, proposed to remove node 2 this long ago.
@@ -174,8 +176,8 @@ fn either_node_of_a_pair_is_recoverable_while_a_removal_is_uncommitted() {
 fn committed_removal_prevents_a_recovery() {
     let mut net = pair_during_removal(100);
     let [first, second] = [1, 2].map(|id| Survivor::read(net.kill_for_recovery(id), NodeId::new(id)).err());
-    assert!(matches!(first, Some(RecoverError::Alone(_))), "{first:?}");
-    assert!(matches!(second, Some(RecoverError::Removed(_))), "{second:?}");
+    assert_matches!(first, Some(RecoverError::Alone(_)));
+    assert_matches!(second, Some(RecoverError::Removed(_)));
 }
 
 /// Recovers node 1, and returns whether its session without MPPE and its session with MPPE are still open.

@@ -170,6 +170,8 @@ impl SnapshotReceiver {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::testing::{TableFixture, create};
 
@@ -233,20 +235,20 @@ mod tests {
         let (mut outgoing, _) = outgoing();
         let parts = outgoing.fill_window();
         let mut incoming = None;
-        assert!(matches!(
+        assert_matches!(
             SnapshotReceiver::take(&mut incoming, NodeId::new(1), &parts[1]),
             Err(SnapshotChunkError::Unknown)
-        ));
+        );
         let broken = SnapshotPart { octets: vec![0xff; 9], ..parts[0].clone() };
-        assert!(matches!(
+        assert_matches!(
             SnapshotReceiver::take(&mut incoming, NodeId::new(1), &broken),
             Err(SnapshotChunkError::Restore(_))
-        ));
+        );
         assert!(incoming.is_none(), "it begins again with the first part");
         assert!(SnapshotReceiver::take(&mut incoming, NodeId::new(1), &parts[0]).is_ok());
-        assert!(matches!(
+        assert_matches!(
             SnapshotReceiver::take(&mut incoming, NodeId::new(3), &parts[1]),
             Err(SnapshotChunkError::Unknown)
-        ));
+        );
     }
 }

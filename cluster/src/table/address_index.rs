@@ -391,6 +391,8 @@ fn hold_down_expired(since_ms: u64, now_ms: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn prefix(text: &str, length: u32) -> Prefix {
@@ -476,9 +478,9 @@ mod tests {
         let wide = AddressRange::of(&prefix("2001:db8::", 56)).expect("a span");
         let narrow = AddressRange::of(&prefix("2001:db8:0:1::", 64)).expect("a span");
         spans.take(wide, holder(1), None, 0, 1).expect("free");
-        assert!(matches!(spans.take(narrow, holder(2), None, 0, 1), Err(AddressRefusal::Taken { .. })));
+        assert_matches!(spans.take(narrow, holder(2), None, 0, 1), Err(AddressRefusal::Taken { .. }));
         spans.rollback();
         spans.take(narrow, holder(2), None, 0, 1).expect("rolled back");
-        assert!(matches!(spans.take(wide, holder(1), None, 0, 1), Err(AddressRefusal::Taken { .. })));
+        assert_matches!(spans.take(wide, holder(1), None, 0, 1), Err(AddressRefusal::Taken { .. }));
     }
 }

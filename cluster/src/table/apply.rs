@@ -329,10 +329,7 @@ impl Table {
             return Ok(());
         };
         let owner = self.ownership(id.group()).owner;
-        match origin == owner.get() || is_planted(Bug::EpochUnchecked) {
-            true => Ok(()),
-            false => Err(Refusal::NotOwner { origin, owner }),
-        }
+        (origin == owner.get() || is_planted(Bug::EpochUnchecked)).ok_or(Refusal::NotOwner { origin, owner })
     }
 
     /// Checks that the generation began under the current owner of the tunnel's group, that is, in the
@@ -340,19 +337,15 @@ impl Table {
     fn check_epoch(&self, id: TunnelId, generation: Life) -> Result<(), Refusal> {
         let group = self.ownership(id.group());
         let current = Life::first_of(group.epoch);
-        match group.owner != NodeId::NONE && generation.epoch() == group.epoch {
-            true => Ok(()),
-            false => Err(Refusal::Deposed { life: generation, current }),
-        }
+        (group.owner != NodeId::NONE && generation.epoch() == group.epoch)
+            .ok_or(Refusal::Deposed { life: generation, current })
     }
 
     /// Checks that `generation` is the generation that may change the row.
     pub(super) fn check_generation(&self, row: &TunnelRow, generation: Life) -> Result<(), Refusal> {
         let current = self.current_life(row);
-        match generation == current || is_planted(Bug::EpochUnchecked) {
-            true => Ok(()),
-            false => Err(Refusal::Deposed { life: generation, current }),
-        }
+        (generation == current || is_planted(Bug::EpochUnchecked))
+            .ok_or(Refusal::Deposed { life: generation, current })
     }
 
     pub(super) fn check_half_open(&self, key: PeerTunnelKey) -> Result<(), Refusal> {

@@ -1,7 +1,5 @@
 //! A checksum of the table's contents, for comparing replicas.
 
-use std::convert::Infallible;
-
 use super::Table;
 
 /// FNV-1a is not cryptographic, but is enough to compare replicas and to detect a diverging replay.
@@ -12,7 +10,7 @@ impl Table {
     /// Returns a checksum that depends only on the table's contents, not on its history.
     pub fn digest(&self) -> u64 {
         let mut digest = FNV_OFFSET;
-        let hashed: Result<(), Infallible> = self.image().encode(|part| {
+        let hashed: Result<(), !> = self.image().encode(|part| {
             for octet in part {
                 digest = (digest ^ u64::from(*octet)).wrapping_mul(FNV_PRIME);
             }

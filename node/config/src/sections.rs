@@ -150,7 +150,7 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
         quality: QualityConfig::default(),
         protect: root.section("protect").read_with(protect::protect_rules),
         http: root.optional_section("http"),
-        web: Some(root.section("web")).filter(|_| root.has("web")).map(|s| s.read_with(web::web_rules)),
+        web: root.has("web").then_some(root.section("web")).map(|s| s.read_with(web::web_rules)),
         accounts: root.each("account", web::account_rules),
         secret_files: root.files_read(),
     };

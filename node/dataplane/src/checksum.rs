@@ -11,19 +11,18 @@ const STEP: usize = 32;
 /// an overflow check would prevent vectorization.
 pub fn sum(data: &[u8]) -> u32 {
     let mut accumulators = [0u64; STEP / 4];
-    let mut steps = data.chunks_exact(STEP);
-    for step in steps.by_ref() {
-        for (accumulator, word) in accumulators.iter_mut().zip(step.chunks_exact(4)) {
-            let word = u32::from_ne_bytes([word[0], word[1], word[2], word[3]]);
-            *accumulator = accumulator.wrapping_add(u64::from(word));
+    let (steps, rest) = data.as_chunks::<STEP>();
+    for step in steps {
+        for (accumulator, word) in accumulators.iter_mut().zip(step.as_chunks().0) {
+            *accumulator = accumulator.wrapping_add(u64::from(u32::from_ne_bytes(*word)));
         }
     }
     let mut total: u64 = accumulators.iter().sum();
-    let mut words = steps.remainder().chunks_exact(2);
-    for word in words.by_ref() {
-        total += u64::from(u16::from_ne_bytes([word[0], word[1]]));
+    let (words, rest) = rest.as_chunks();
+    for word in words {
+        total += u64::from(u16::from_ne_bytes(*word));
     }
-    if let [last] = words.remainder() {
+    if let [last] = rest {
         total += u64::from(u16::from_ne_bytes([*last, 0]));
     }
     u32::from(u16::from_be(fold(total) as u16))

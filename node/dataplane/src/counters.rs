@@ -355,10 +355,10 @@ impl SharedSessionState {
         if reason < DROPS_IN_CACHE_LINE {
             let (word, bit) = drop_counter(&self.shards.all()[shard % self.shards()], reason);
             let more = |both: u64| both + (u64::from(packets.min(u32::MAX - (both >> bit) as u32)) << bit);
-            let _ = word.fetch_update(Relaxed, Relaxed, |both| (packets > 0).then(|| more(both)));
+            let _ = word.try_update(Relaxed, Relaxed, |both| (packets > 0).then(|| more(both)));
         } else if let Some(counter) = self.more_drops.get(reason - DROPS_IN_CACHE_LINE) {
             let more = |count: u32| (packets > 0).then_some(count.saturating_add(packets));
-            let _ = counter.fetch_update(Relaxed, Relaxed, more);
+            let _ = counter.try_update(Relaxed, Relaxed, more);
         }
     }
 

@@ -309,6 +309,8 @@ pub fn next_sequence_number(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::fragment::Fragments;
     use crate::samples::entries::{SHARDS, session, tunnel};
@@ -403,7 +405,7 @@ mod tests {
         };
         let (datagram, _) = encapsulated(&table, &to(60)).expect("not sequenced");
         assert_eq!(datagram[6..10], [0xff, 3, 0, 0x57]);
-        assert!(matches!(action_for(&table, &to(1401)), DownlinkAction::TooBig { mtu: 1400, .. }));
+        assert_matches!(action_for(&table, &to(1401)), DownlinkAction::TooBig { mtu: 1400, .. });
     }
 
     #[test]
@@ -430,12 +432,12 @@ mod tests {
         let table = table(entry());
         let mut packet = packet([192, 0, 2, 9], 53, 1401);
         packet[6] = 0;
-        assert!(matches!(action_for(&table, &packet), DownlinkAction::Fragment { mtu: 1400, .. }));
+        assert_matches!(action_for(&table, &packet), DownlinkAction::Fragment { mtu: 1400, .. });
         packet[6] = 0x40; // DF
-        assert!(matches!(action_for(&table, &packet), DownlinkAction::TooBig { mtu: 1400, .. }));
+        assert_matches!(action_for(&table, &packet), DownlinkAction::TooBig { mtu: 1400, .. });
         assert_eq!(table.session(0).shared.totals().dropped(DropReason::TooBig), 1);
         let fits = self::packet([192, 0, 2, 9], 53, 1400);
-        assert!(matches!(action_for(&table, &fits), DownlinkAction::Send(view) if view.length == 1400));
+        assert_matches!(action_for(&table, &fits), DownlinkAction::Send(view) if view.length == 1400);
     }
 
     #[test]

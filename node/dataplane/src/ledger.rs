@@ -184,7 +184,7 @@ pub fn read(
         Some((decode_accounting_id(first), counts))
     };
     let mut accounts: Vec<_> = (0..opened).map_while(of_account).collect();
-    for (pair, both) in slots.chunks_exact(2).take(shape.pairs).enumerate() {
+    for (pair, both) in slots.as_chunks::<2>().0.iter().take(shape.pairs).enumerate() {
         let number = (owner(lines, pair).load(Acquire) as usize).checked_sub(1);
         let account = number.and_then(|number| accounts.get_mut(number));
         if let Some((_, counts)) = account.filter(|_| moved_pair != pair as u64 + 1) {

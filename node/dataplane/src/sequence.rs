@@ -133,7 +133,7 @@ impl SendSequence {
         if !self.is_here() {
             return NextSequence { ns: None, ask: None };
         }
-        let drawn = self.next.fetch_update(Relaxed, Relaxed, |next| (next < limit).then_some(next + 1));
+        let drawn = self.next.try_update(Relaxed, Relaxed, |next| (next < limit).then_some(next + 1));
         let left = drawn.map_or(0, |next| limit - next - 1);
         let refill =
             (left <= block / 2 && self.requested.swap(limit + 1, Relaxed) != limit + 1).then_some(limit);

@@ -25,11 +25,7 @@ pub fn write(table: &ForwardingTable, update: &TableUpdate) {
                 entry.shared.set_onward(known.onward());
             }
         }
-        TableUpdate::Onward(ids, target) => {
-            if let Some(shared) = find(*ids) {
-                shared.set_onward(*target);
-            }
-        }
+        TableUpdate::Onward(ids, target) if let Some(shared) = find(*ids) => shared.set_onward(*target),
         _ => {}
     }
 }

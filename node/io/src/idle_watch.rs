@@ -38,7 +38,7 @@ impl WatcherClock {
     /// Returns `true` to one caller, which must wake all threads.
     pub(crate) fn has_become_late(&self, now: Duration) -> bool {
         let is_late = |ran: u64| ran != 0 && ran + WATCHER_LATE_MS < now.as_millis() as u64;
-        self.0.fetch_update(Relaxed, Relaxed, |ran| is_late(ran).then_some(0)).is_ok()
+        self.0.try_update(Relaxed, Relaxed, |ran| is_late(ran).then_some(0)).is_ok()
     }
 }
 

@@ -417,6 +417,8 @@ pub(super) fn set_option<T: Copy>(socket: &Socket, level: c_int, name: c_int, va
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use holdfast_protocol::TunnelId;
     use std::net::UdpSocket;
@@ -482,24 +484,24 @@ mod tests {
         let group = open_on("127.0.0.1:0", 2);
         let taken = group.addresses()[0];
         let error = SocketGroup::open(&[taken], 2).expect_err("it is taken");
-        assert!(matches!(error, SocketError::AddressInUse { address } if address == taken));
+        assert_matches!(error, SocketError::AddressInUse { address } if address == taken);
         assert!(error.to_string().contains(&taken.to_string()));
         let wildcard = SocketAddr::new([0, 0, 0, 0].into(), taken.port());
-        assert!(matches!(SocketGroup::open(&[wildcard], 1), Err(SocketError::AddressInUse { .. })));
+        assert_matches!(SocketGroup::open(&[wildcard], 1), Err(SocketError::AddressInUse { .. }));
     }
 
     #[test]
     fn an_address_that_is_listed_twice_is_refused() {
         let free = open_on("127.0.0.1:0", 1).addresses()[0];
         let error = SocketGroup::open(&[free, free], 1).expect_err("twice the same");
-        assert!(matches!(error, SocketError::Twice { address } if address == free));
+        assert_matches!(error, SocketError::Twice { address } if address == free);
     }
 
     #[test]
     fn non_local_listen_address_is_reported() {
         let foreign = "192.0.2.77:1701".parse().expect("an address");
         let error = SocketGroup::open(&[foreign], 1).expect_err("not ours");
-        assert!(matches!(error, SocketError::AddressNotAvailable { address } if address == foreign));
+        assert_matches!(error, SocketError::AddressNotAvailable { address } if address == foreign);
     }
 
     #[test]

@@ -493,6 +493,8 @@ fn socket_address(address: Ipv4Addr) -> libc::sockaddr {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -510,11 +512,11 @@ mod tests {
         for name in bad_names {
             let error =
                 Tun::open(&TunConfig { name: name.into(), ..good.clone() }, 1).expect_err("a bad name");
-            assert!(matches!(error, TunError::Config { .. }), "{error}");
+            assert_matches!(error, TunError::Config { .. }, "{error}");
         }
         for mtu in [67, 9001] {
             let error = Tun::open(&TunConfig { mtu, ..good.clone() }, 1).expect_err("a bad MTU");
-            assert!(matches!(error, TunError::Config { .. }), "{error}");
+            assert_matches!(error, TunError::Config { .. }, "{error}");
         }
     }
 }

@@ -16,7 +16,6 @@ pub mod connections;
 pub mod exposition;
 mod tls;
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -147,7 +146,7 @@ impl<P: MonitoringSource> MonitoringServer<P> {
                 true => yield_now().await,
                 false => drop(response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"))),
             }
-            Ok::<_, Infallible>(response)
+            Ok::<_, !>(response)
         });
         let connection = connections::http1()
             // A client may shut down its sending side once its request is out.

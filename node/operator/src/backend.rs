@@ -569,5 +569,5 @@ impl ApiBackend for NodeBackend {
 
 fn require_fault_injection(process: &ProcessState) -> Result<(), ApiError> {
     let text = "fault injection is disabled: start the node with HOLDFAST_FAULT_INJECTION set";
-    process.fault_injection.then_some(()).ok_or_else(|| ApiError::new(ErrorCode::NotAllowed, text))
+    process.fault_injection.ok_or_else(|| ApiError::new(ErrorCode::NotAllowed, text))
 }

@@ -1,5 +1,6 @@
 //! Tests of the test call against an LNS that is built from the daemon's own parts, in virtual time.
 
+use std::assert_matches;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -310,10 +311,7 @@ fn unresponsive_target_fails_the_call_but_others_are_still_pinged() {
     let message = world.run_to_end().expect("a failure");
     assert!(message.starts_with("ping failed: 192.0.2.1 answered 0 of 3"), "{message}");
     let last = world.done.last().expect("steps");
-    assert!(
-        matches!(last, StepOutcome::Ping { target: GATEWAY, answered: ECHOES_PER_TARGET, .. }),
-        "{last:?}"
-    );
+    assert_matches!(last, StepOutcome::Ping { target: GATEWAY, answered: ECHOES_PER_TARGET, .. });
     assert_eq!(world.lns.closed, ["link", "call", "tunnel"]);
 }
 

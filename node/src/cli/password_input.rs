@@ -67,7 +67,7 @@ fn read_hidden() -> io::Result<Vec<u8>> {
 
 /// Removes the trailing newline that editors add to a file.
 fn without_line_end(mut octets: Vec<u8>) -> Vec<u8> {
-    for end in [b'\n', b'\r'] {
+    for end in *b"\n\r" {
         octets.pop_if(|last| *last == end);
     }
     octets
@@ -75,6 +75,8 @@ fn without_line_end(mut octets: Vec<u8>) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -88,10 +90,10 @@ mod tests {
         assert_eq!(read(b"pass word\r\n").expect("read").as_deref(), Some(&b"pass word"[..]));
         assert_eq!(read(b"two\n\n").expect("read").as_deref(), Some(&b"two\n"[..]));
         assert_eq!(read(b"").expect("read").as_deref(), Some(&b""[..]));
-        assert!(matches!(read(&[b'x'; READ_BYTES_MAX]), Err(CliError::Usage(_))));
-        assert!(matches!(
+        assert_matches!(read(&[b'x'; READ_BYTES_MAX]), Err(CliError::Usage(_)));
+        assert_matches!(
             from_file_or_env(Some(&dir.path().join("none")), "HOLDFAST_CALL_UNUSED"),
             Err(CliError::Usage(_))
-        ));
+        );
     }
 }

@@ -5,7 +5,6 @@
 //! them periodically, because members report their membership history only when they connect.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -161,9 +160,9 @@ impl BootstrapDecision {
 
 /// Under `[cluster] automatic`, sends join requests periodically while this node is not a voter. Runs until
 /// the future is dropped.
-pub async fn send_join_requests(config: &Config, members: Option<&Arc<Members>>) -> Infallible {
+pub async fn send_join_requests(config: &Config, members: Option<&Arc<Members>>) -> ! {
     let (Some(members), node) = (members.filter(|_| config.is_automatic()), config.node.id) else {
-        return pending().await;
+        pending::<!>().await
     };
     loop {
         sleep(JOIN_REQUEST_INTERVAL).await;

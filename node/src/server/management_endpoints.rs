@@ -92,7 +92,7 @@ impl ManagementEndpoints {
     pub async fn serve_during<T>(&self, step: impl Future<Output = T>) -> T {
         tokio::select! {
             done = step => done,
-            never = startup_status::serve_control_socket(&self.listener, self.waits.clone(), self.metrics.clone()) => match never {},
+            never = startup_status::serve_control_socket(&self.listener, self.waits.clone(), self.metrics.clone()) => never,
         }
     }
 

@@ -400,7 +400,7 @@ async fn take_groups(
 ) -> Result<(), StartError> {
     let taken = tokio::select! {
         taken = initial_group_claim::take(table, config, members.map(Arc::as_ref)) => taken,
-        never = bootstrap::send_join_requests(config, members) => match never {},
+        never = bootstrap::send_join_requests(config, members) => never,
     };
     if let Some(failure) = table.published().table_failure().filter(|failure| failure.panic) {
         return Err(front.waits.fail(failure.clone()).await);

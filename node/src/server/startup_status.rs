@@ -1,7 +1,6 @@
 //! Answers the control socket while the node is not ready yet. The reply to every command says what the node is waiting
 //! for.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -133,7 +132,7 @@ pub async fn serve_control_socket(
     listener: &Listener,
     waits: Arc<StartupStatus>,
     metrics: Arc<Metrics>,
-) -> Infallible {
+) -> ! {
     let backend = Arc::new(StartupCommandHandler(waits));
     let ended = api::serve(listener, backend, metrics).await;
     tracing::warn!(
@@ -146,9 +145,9 @@ pub async fn serve_control_socket(
 
 /// Reports a waiting cluster member to systemd as started, because the script that started it may have to
 /// start the other members next.
-pub async fn unblock_service_manager(is_member: bool) -> Infallible {
+pub async fn unblock_service_manager(is_member: bool) -> ! {
     if !is_member {
-        return pending().await;
+        pending::<!>().await
     }
     sleep(STARTUP_GRACE).await;
     service_manager::notify_ready();

@@ -1,5 +1,6 @@
 //! Tests of tunnel switching. The next LNS is a standalone node at the address of node 4.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
@@ -92,7 +93,7 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
         .expect("not zero");
     caller.until("the LAC is notified", |caller| caller.lac.call(id).over);
     let end = caller.lac.call(id).end.clone();
-    assert!(matches!(&end, Some(CallEnd::Peer(Some(cdn))) if cdn.result == ResultCode::new(3)), "{end:?}");
+    assert_matches!(&end, Some(CallEnd::Peer(Some(cdn))) if cdn.result == ResultCode::new(3));
     // The other subscribers hang up, which clears their calls at the next LNS.
     for call in 1..=3 {
         caller.hang_up(call);

@@ -1,7 +1,6 @@
 //! The thread that serves the HTTP API and the console. No other work of the node runs on it, so a flood of
 //! requests or TLS handshakes delays nothing else.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -122,7 +121,7 @@ impl RequestHandler {
     async fn serve_connection(self: Arc<Self>, stream: Box<dyn Stream>, connection: Connection) {
         let service = service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(connection.clone());
-            async { Ok::<_, Infallible>(with_security_headers(self.handle_request(request).await)) }
+            async { Ok::<_, !>(with_security_headers(self.handle_request(request).await)) }
         });
         if let Err(error) = connections::http1().serve_connection(TokioIo::new(stream), service).await {
             tracing::debug!(target: LOG_TARGET, %error, "an HTTP connection ended early");

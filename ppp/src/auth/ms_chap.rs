@@ -82,8 +82,8 @@ pub fn nt_response(challenge: &[u8; 8], hash: &[u8; 16]) -> [u8; 24] {
     let mut padded = Zeroizing::new([0; 21]);
     padded[..16].copy_from_slice(hash);
     let mut response = [0; 24];
-    for (block, key) in response.chunks_exact_mut(8).zip(padded.chunks_exact(7)) {
-        block.copy_from_slice(&des_block(key.try_into().expect("7 octets"), challenge));
+    for (block, key) in response.as_chunks_mut().0.iter_mut().zip(padded.as_chunks().0) {
+        *block = des_block(key, challenge);
     }
     response
 }

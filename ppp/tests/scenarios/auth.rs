@@ -1,5 +1,7 @@
 //! Tests PAP, CHAP and MS-CHAPv2 in the server role (RFC 1334, RFC 1994, RFC 2759).
 
+use std::assert_matches;
+
 use holdfast_ppp::auth::ms_chap;
 use holdfast_ppp::{AuthMethod, Cause, Counter, Credential, LinkConfig, Secret, Verdict};
 use md5::{Digest, Md5};
@@ -94,7 +96,7 @@ fn chap_retransmits_the_same_challenge_until_the_timeout() {
         assert_eq!((challenge_in(&output), bench.now), (challenge, seconds(3 * repeat)));
     }
     let output = bench.next_timer();
-    assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
+    assert_matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]);
     let output = bench.run_until(seconds(40));
     assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::AuthTimeout(Some(AuthMethod::ChapMd5)))));
 }
@@ -107,7 +109,7 @@ fn s_128_wrong_response_id_is_dropped_and_duplicate_gets_same_reply() {
     assert_eq!(bench.input(CHAP, 2, id.wrapping_sub(1), &response), []);
     let output = bench.input(CHAP, 2, id, &response);
     let [LinkOutput::Authenticate(serial, request)] = &output[..] else { panic!("{output:?}") };
-    assert!(matches!(&request.credential, Credential::ChapMd5 { id: with, .. } if *with == id));
+    assert_matches!(&request.credential, Credential::ChapMd5 { id: with, .. } if *with == id);
     assert!(request.verify(&Secret::new(*b"secret")).is_some());
     assert_eq!(bench.input(CHAP, 2, id, &response), []);
     let output = bench.verdict(*serial, accept());
@@ -130,7 +132,7 @@ fn link_after_chap_success() -> (LinkFixture, Vec<LinkOutput>) {
 #[test]
 fn auth_success_is_resent_until_the_peer_starts_an_ncp() {
     let (mut bench, output) = link_after_chap_success();
-    assert!(matches!(output[..], [LinkOutput::Packet(CHAP, 3, ..), LinkOutput::Packet(IPCP, REQUEST, ..)]));
+    assert_matches!(output[..], [LinkOutput::Packet(CHAP, 3, ..), LinkOutput::Packet(IPCP, REQUEST, ..)]);
     for _ in 0..3 {
         assert_eq!(bench.next_timer(), output);
     }
@@ -173,7 +175,7 @@ fn s_128_a_response_repeated_on_an_open_link_gets_the_same_answer() {
     let output = bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
     let output = bench.accept_commit(expect_leave_commit(&output));
     let (request, options) = last_request(&output, LCP);
-    assert!(matches!(bench.input(LCP, ACK, request, &options)[..], [LinkOutput::Packet(CHAP, 1, ..)]));
+    assert_matches!(bench.input(LCP, ACK, request, &options)[..], [LinkOutput::Packet(CHAP, 1, ..)]);
     assert_eq!(bench.input(CHAP, 2, id, &[16; 21]), []);
 }
 
@@ -250,7 +252,7 @@ fn ms_chap_v2_fails_without_a_retry() {
     let LinkOutput::Packet(CHAP, 4, _, message) = &output[0] else { panic!("{output:?}") };
     let text = String::from_utf8(message.clone()).unwrap();
     assert!(text.starts_with("E=691 R=0 C=") && text.ends_with(" V=3 M=no") && text.len() == 53, "{text}");
-    assert!(matches!(output[1], LinkOutput::Packet(LCP, TERMINATE, ..)));
+    assert_matches!(output[1], LinkOutput::Packet(LCP, TERMINATE, ..));
 }
 
 #[test]
@@ -260,7 +262,7 @@ fn ms_chap_v2_accept_without_authenticator_response_fails() {
     let output = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
     let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
     let output = bench.verdict(serial, accept());
-    assert!(matches!(output[..], [LinkOutput::Packet(CHAP, 4, ..), LinkOutput::Packet(LCP, TERMINATE, ..)]));
+    assert_matches!(output[..], [LinkOutput::Packet(CHAP, 4, ..), LinkOutput::Packet(LCP, TERMINATE, ..)]);
 }
 
 #[test]
@@ -269,7 +271,7 @@ fn s_129_user_name_is_passed_to_the_application_unchanged() {
     let (id, _) = challenge_in(&output);
     let name = [&[0, 0xff, 0xfe][..], &[b'n'; 252]].concat();
     let output = bench.input(CHAP, 2, id, &[&[16][..], &[0; 16], &name].concat());
-    assert!(matches!(&output[..], [LinkOutput::Authenticate(_, request)] if request.name == name));
+    assert_matches!(&output[..], [LinkOutput::Authenticate(_, request)] if request.name == name);
 }
 
 #[test]
@@ -284,7 +286,7 @@ fn result_of_an_abandoned_authentication_is_ignored() {
     let output = bench.input(PAP, 1, 4, b"\x05other\x05wrong");
     let [LinkOutput::Authenticate(new, _)] = output[..] else { panic!("{output:?}") };
     assert_eq!(bench.verdict(old, accept()), []);
-    assert!(matches!(bench.verdict(new, reject(b""))[..], [LinkOutput::Packet(PAP, 3, ..), ..]));
+    assert_matches!(bench.verdict(new, reject(b""))[..], [LinkOutput::Packet(PAP, 3, ..), ..]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests a link in the client role against a link in the server role.
 
+use std::assert_matches;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -204,7 +205,7 @@ fn s_211_rejected_client_reports_the_server_message() {
         world.run_for(seconds(30));
         let refused = world.caller.refused.as_deref().unwrap_or_default();
         assert!(refused.ends_with(b"no such line"), "{method:?}: {refused:?}");
-        assert!(matches!(world.caller.finished, Some(Cause::AuthFailed(_))), "{method:?}");
+        assert_matches!(world.caller.finished, Some(Cause::AuthFailed(_)), "{method:?}");
     }
 }
 

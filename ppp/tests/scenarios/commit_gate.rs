@@ -1,5 +1,7 @@
 //! Tests that a link opens and closes protocols only after the session table has committed the change.
 
+use std::assert_matches;
+
 use holdfast_ppp::{Cause, Counter, Direction, Ncp, NcpConfig};
 
 use crate::fixture::*;
@@ -72,10 +74,7 @@ fn configure_request_repeated_after_data_traffic_renegotiates_ipcp() {
     let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     let output = bench.accept_commit(expect_leave_commit(&output));
     // IPCP goes down, the link sends its own request, and the peer's request is withheld again.
-    assert!(
-        matches!(output[..], [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, REQUEST, ..)]),
-        "{output:?}"
-    );
+    assert_matches!(output[..], [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, REQUEST, ..)]);
     let (id, options) = last_request(&output, IPCP);
     let output = bench.input(IPCP, ACK, id, &options);
     let [LinkOutput::Open(serial, _)] = output[..] else { panic!("{output:?}") };
@@ -89,7 +88,7 @@ fn ipcp_renegotiation_waits_for_the_commit() {
     let serial = expect_leave_commit(&output);
     // Only the latest request is held, and echoes are still answered.
     assert_eq!(bench.input(IPCP, REQUEST, 9, &[3, 6, 0, 0, 0, 0]), []);
-    assert!(matches!(bench.input(LCP, ECHO, 1, &[0; 4])[..], [LinkOutput::Packet(LCP, ECHO_REPLY, ..)]));
+    assert_matches!(bench.input(LCP, ECHO, 1, &[0; 4])[..], [LinkOutput::Packet(LCP, ECHO_REPLY, ..)]);
     let output = bench.accept_commit(serial);
     let [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, REQUEST, ..), nak] = &output[..] else {
         panic!("{output:?}")
@@ -159,7 +158,7 @@ fn ipcp_terminate_waits_for_the_commit_and_ends_the_link() {
     let output = bench.accept_commit(expect_leave_commit(&output));
     assert_eq!(output, [LinkOutput::Down(Ncp::Ipcp), packet(IPCP, TERMINATE_ACK, 8, &[])]);
     let output = bench.run_until(seconds(20));
-    assert!(matches!(output[0], LinkOutput::Packet(LCP, TERMINATE, ..)));
+    assert_matches!(output[0], LinkOutput::Packet(LCP, TERMINATE, ..));
     assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))));
 }
 
@@ -168,10 +167,7 @@ fn s_122_protocol_reject_of_open_ipcp_waits_for_the_commit() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     let output = bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x21, 1]);
     let output = bench.accept_commit(expect_leave_commit(&output));
-    assert!(
-        matches!(output[..], [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, TERMINATE, ..)]),
-        "{output:?}"
-    );
+    assert_matches!(output[..], [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, TERMINATE, ..)]);
     let output = bench.run_until(seconds(20));
     assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))));
 }
@@ -200,7 +196,7 @@ fn s_123_lcp_renegotiation_waits_for_the_commit_and_reauthenticates() {
     assert_eq!(*ack, packet(LCP, ACK, 2, &fresh));
     assert!(!options.ends_with(&row.local_magic.to_be_bytes()), "a new negotiation has a new magic number");
     let output = bench.input(LCP, ACK, *id, options);
-    assert!(matches!(output[..], [LinkOutput::Authenticate(..)]));
+    assert_matches!(output[..], [LinkOutput::Authenticate(..)]);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tests complete PPP setups in virtual time, with frame loss, slow commits to the session table, and
 //! restarts that restore the link from its stored state.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_ppp::{AuthMethod, Cause, Direction, LinkConfig, frame};
@@ -124,7 +125,7 @@ fn client_does_not_come_up_without_a_commit() {
     world.client.dial(world.now);
     world.run_for(seconds(70));
     assert_eq!(world.client.ups, 0);
-    assert!(matches!(world.finished, Some(Cause::NcpTimeout(_))), "{:?}", world.finished);
+    assert_matches!(world.finished, Some(Cause::NcpTimeout(_)), "{:?}", world.finished);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests that IPCP and IPV6CP on one link open, fail and close independently.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_ppp::{Cause, Counter, Ncp, NcpConfig, OpenLink};
@@ -180,7 +181,7 @@ fn failed_negotiation_of_one_ncp_does_not_affect_the_other() {
         bench.input(IPV6CP, REQUEST, id, &[]);
     }
     let output = bench.input(IPV6CP, REQUEST, 3, &[]);
-    assert!(matches!(output[..], [LinkOutput::Packet(IPV6CP, TERMINATE, ..)]), "{output:?}");
+    assert_matches!(output[..], [LinkOutput::Packet(IPV6CP, TERMINATE, ..)]);
     assert_eq!(bench.link.row(), Some(&row));
 }
 
@@ -217,7 +218,7 @@ fn closing_the_last_ncp_ends_the_link() {
         bench.accept_commit(serial);
     }
     let output = bench.run_until(seconds(20));
-    assert!(matches!(output.last(), Some(LinkOutput::Finished(Cause::NoNcp(Some(_))))), "{output:?}");
+    assert_matches!(output.last(), Some(LinkOutput::Finished(Cause::NoNcp(Some(_)))), "{output:?}");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests LCP echoes and dead peer detection on an open link (RFC 1661 §5.8).
 
+use std::assert_matches;
+
 use holdfast_ppp::{Cause, Counter, Ncp};
 
 use crate::fixture::*;
@@ -64,14 +66,14 @@ fn s_126_echo_data_is_returned_up_to_the_peer_mru() {
     assert_eq!(bench.input(LCP, ECHO, 3, &request), [packet(LCP, ECHO_REPLY, 3, &reply)]);
     let request = [&PEER_MAGIC.to_be_bytes()[..], &[0x5a; 3000]].concat();
     let output = bench.input(LCP, ECHO, 4, &request);
-    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, ECHO_REPLY, 4, data)] if data.len() == 1488));
+    assert_matches!(&output[..], [LinkOutput::Packet(LCP, ECHO_REPLY, 4, data)] if data.len() == 1488);
 }
 
 #[test]
 fn echo_timeout_ends_the_link_without_a_terminate_request() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     for _ in 0..3 {
-        assert!(matches!(next_echo(&mut bench)[..], [LinkOutput::Packet(LCP, ECHO, ..)]));
+        assert_matches!(next_echo(&mut bench)[..], [LinkOutput::Packet(LCP, ECHO, ..)]);
     }
     assert_eq!(bench.next_timer(), [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Finished(Cause::EchoTimeout)]);
     assert_eq!(bench.link.poll_timeout(), None);
@@ -82,7 +84,7 @@ fn replies_and_data_keep_a_link_alive() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     for _ in 0..20 {
         let output = next_echo(&mut bench);
-        assert!(matches!(output[..], [LinkOutput::Packet(LCP, ECHO, ..)]), "{output:?}");
+        assert_matches!(output[..], [LinkOutput::Packet(LCP, ECHO, ..)]);
         // Any identifier will do.
         assert_eq!(bench.input(LCP, ECHO_REPLY, 200, &PEER_MAGIC.to_be_bytes()), []);
     }
@@ -98,7 +100,7 @@ fn echo_reply_with_any_magic_number_keeps_the_link_alive() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     for _ in 0..20 {
         let output = next_echo(&mut bench);
-        assert!(matches!(output[..], [LinkOutput::Packet(LCP, ECHO, ..)]), "{output:?}");
+        assert_matches!(output[..], [LinkOutput::Packet(LCP, ECHO, ..)]);
         assert_eq!(bench.input(LCP, ECHO_REPLY, 1, &[9, 9, 9, 9]), []);
     }
     assert!(bench.link.row().is_some());
@@ -110,7 +112,7 @@ fn unanswered_probe_ends_the_link_after_the_probe_timeout() {
         let (mut bench, _) = LinkFixture::open(config_without_auth());
         bench.link.probe(bench.now, seconds(2));
         let output = bench.drain();
-        assert!(matches!(output[..], [LinkOutput::Packet(LCP, ECHO, ..)]), "{output:?}");
+        assert_matches!(output[..], [LinkOutput::Packet(LCP, ECHO, ..)]);
         if answers {
             bench.input(LCP, ECHO_REPLY, 1, &PEER_MAGIC.to_be_bytes());
         }

@@ -1,5 +1,7 @@
 //! Tests IPCP negotiation of addresses and DNS servers (RFC 1332, RFC 1877).
 
+use std::assert_matches;
+
 use holdfast_ppp::{Cause, Counter, Direction, Ncp};
 
 use crate::fixture::*;
@@ -22,12 +24,9 @@ fn s_130_missing_address_gets_two_naks_and_then_ends_the_link() {
         assert_eq!(bench.input(IPCP, REQUEST, id, &[]), [packet(IPCP, NAK, id, &GOOD_IPCP)]);
     }
     let output = bench.input(IPCP, REQUEST, 3, &[]);
-    assert!(
-        matches!(
-            output[..],
-            [LinkOutput::Packet(IPCP, TERMINATE, ..), LinkOutput::Packet(LCP, TERMINATE, ..)]
-        ),
-        "{output:?}"
+    assert_matches!(
+        output[..],
+        [LinkOutput::Packet(IPCP, TERMINATE, ..), LinkOutput::Packet(LCP, TERMINATE, ..)]
     );
     let cause = Cause::NoAgreement(Ncp::Ipcp, Direction::Local);
     assert_eq!(bench.run_until(seconds(10)).last(), Some(&LinkOutput::Finished(cause)));
@@ -58,7 +57,7 @@ fn lost_naks_do_not_count_towards_max_failure() {
                 assert_eq!(bench.input(IPCP, REQUEST, id, request), [packet(IPCP, NAK, id, &GOOD_IPCP)]);
             }
             bench.input(IPCP, ACK, id, &options);
-            assert!(matches!(bench.input(IPCP, REQUEST, 10, &GOOD_IPCP)[..], [LinkOutput::Open(..)]));
+            assert_matches!(bench.input(IPCP, REQUEST, 10, &GOOD_IPCP)[..], [LinkOutput::Open(..)]);
         }
     }
 }
@@ -107,7 +106,7 @@ fn local_address_is_omitted_after_a_reject() {
     let (id, options) = last_request(&output, IPCP);
     assert_eq!(options, []);
     assert_eq!(bench.input(IPCP, ACK, id, &[]), []);
-    assert!(matches!(bench.input(IPCP, REQUEST, 1, &GOOD_IPCP)[..], [LinkOutput::Open(..)]));
+    assert_matches!(bench.input(IPCP, REQUEST, 1, &GOOD_IPCP)[..], [LinkOutput::Open(..)]);
 }
 
 #[test]
@@ -132,7 +131,7 @@ fn ipcp_without_an_answer_ends_the_link() {
     let requests =
         output.iter().filter(|output| matches!(output, LinkOutput::Packet(IPCP, REQUEST, ..))).count();
     assert_eq!(requests, 9);
-    assert!(matches!(output.last(), Some(LinkOutput::Packet(LCP, TERMINATE, ..))));
+    assert_matches!(output.last(), Some(LinkOutput::Packet(LCP, TERMINATE, ..)));
     let output = bench.run_until(seconds(40));
     assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::NcpTimeout(Ncp::Ipcp))));
 }
@@ -142,7 +141,7 @@ fn s_137_ccp_is_protocol_rejected_and_the_link_stays() {
     let (mut bench, row) = LinkFixture::open(config_without_auth());
     let output = bench.input(0x80fd, REQUEST, 1, &[18, 6, 1, 0, 0, 0x40]);
     let rejected = [0x80, 0xfd, 1, 1, 0, 10, 18, 6, 1, 0, 0, 0x40];
-    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == rejected));
+    assert_matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == rejected);
     assert_eq!(bench.link.row(), Some(&row));
     assert_eq!(bench.counts, [Counter::UnknownProtocol]);
 }

@@ -1,5 +1,7 @@
 //! Tests IPV6CP negotiation of interface identifiers (RFC 5072).
 
+use std::assert_matches;
+
 use holdfast_ppp::{Cause, Counter, Direction, Ipv6cpConfig, LinkConfig, Ncp, NcpConfig};
 
 use crate::fixture::*;
@@ -81,10 +83,7 @@ fn peer_gets_a_nak_until_it_uses_its_configured_interface_id() {
     let (mut bench, id, options) = ipv6_only_link(config);
     bench.input(IPV6CP, ACK, id, &options);
     let output = bench.input(IPV6CP, REQUEST, 2, &option(PEER_ID));
-    assert!(
-        matches!(&output[..], [LinkOutput::Open(_, row)] if negotiated_config(row) == config),
-        "{output:?}"
-    );
+    assert_matches!(&output[..], [LinkOutput::Open(_, row)] if negotiated_config(row) == config);
 }
 
 #[test]
@@ -174,7 +173,7 @@ fn local_identifier_is_omitted_after_a_reject() {
     let (id, options) = last_request(&output, IPV6CP);
     assert_eq!(options, []);
     assert_eq!(bench.input(IPV6CP, ACK, id, &[]), []);
-    assert!(matches!(bench.input(IPV6CP, REQUEST, 1, &GOOD_IPV6CP)[..], [LinkOutput::Open(..)]));
+    assert_matches!(bench.input(IPV6CP, REQUEST, 1, &GOOD_IPV6CP)[..], [LinkOutput::Open(..)]);
 }
 
 #[test]
@@ -194,12 +193,12 @@ fn unauthorized_ncp_gets_a_protocol_reject_and_the_link_stays_up() {
     let (mut bench, row) = LinkFixture::open(config_without_auth());
     let output = bench.input(IPV6CP, REQUEST, 1, &GOOD_IPV6CP);
     let rejected = [&[0x80, 0x57, 1, 1, 0, 14][..], &GOOD_IPV6CP].concat();
-    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == rejected));
+    assert_matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == rejected);
     assert_eq!((bench.link.row(), &bench.counts[..]), (Some(&row), &[Counter::UnknownProtocol][..]));
     // Likewise, an IPv6-only link rejects IPCP.
     let (mut bench, _, _) = ipv6_only_link(ipv6cp_config());
     let output = bench.input(IPCP, REQUEST, 1, &GOOD_IPCP);
-    assert!(matches!(output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, ..)]), "{output:?}");
+    assert_matches!(output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, ..)]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests LCP negotiation, loopback detection, rejects and termination (RFC 1661).
 
+use std::assert_matches;
+
 use holdfast_ppp::{AuthMethod, Cause, Counter, Direction, LinkConfig, Ncp};
 
 use crate::fixture::*;
@@ -43,9 +45,7 @@ fn s_93_frames_with_and_without_address_and_control_are_accepted() {
 fn s_94_invalid_protocol_number_is_rejected_when_lcp_is_open() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
     let output = bench.input_raw(&[0xff, 0x03, 0x00, 0x20, 0xaa]);
-    assert!(
-        matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == [0x00, 0x20, 0xaa])
-    );
+    assert_matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == [0x00, 0x20, 0xaa]);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn accidental_magic_number_collision_is_resolved_by_a_nak() {
     let (mut bench, output) = LinkFixture::start(config_without_auth());
     let (_, options) = last_request(&output, LCP);
     let output = bench.input(LCP, REQUEST, 9, &options);
-    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, NAK, 9, _)]));
+    assert_matches!(&output[..], [LinkOutput::Packet(LCP, NAK, 9, _)]);
     assert_eq!(bench.input(LCP, REQUEST, 10, &PEER_OPTIONS), [packet(LCP, ACK, 10, &PEER_OPTIONS)]);
 }
 
@@ -124,7 +124,7 @@ fn s_115_reject_of_authentication_ends_the_link() {
     let (id, options) = last_request(&output, LCP);
     assert_eq!(options[4..9], [3, 5, 0xc2, 0x23, 5]);
     let output = bench.input(LCP, REJECT, id, &options[4..9]);
-    assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
+    assert_matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]);
     let output = bench.run_until(seconds(10));
     let cause = Cause::AuthUnacceptable(AuthMethod::ChapMd5);
     assert_eq!(output.last(), Some(&LinkOutput::Finished(cause)));
@@ -144,7 +144,7 @@ fn s_115_reject_of_mru_or_magic_drops_the_option() {
     assert_eq!(left, []);
     assert_eq!(bench.input(LCP, ACK, id, &[]), []);
     let output = bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
-    assert!(matches!(output[..], [LinkOutput::Packet(LCP, ACK, 1, _), LinkOutput::Authenticate(..)]));
+    assert_matches!(output[..], [LinkOutput::Packet(LCP, ACK, 1, _), LinkOutput::Authenticate(..)]);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn s_116_pap_is_not_offered_when_only_chap_is_allowed() {
     let (mut bench, output) = LinkFixture::start(config);
     let (id, _) = last_request(&output, LCP);
     let output = bench.input(LCP, NAK, id, &[3, 4, 0xc0, 0x23]);
-    assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
+    assert_matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]);
 }
 
 #[test]
@@ -284,16 +284,16 @@ fn s_120_a_protocol_reject_keeps_within_the_peers_mru() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
     let output = bench.input(0x8281, REQUEST, 1, &[0; 1600]);
     // The peer's MRU of 1492 (0x05d4) includes the 4-octet packet header.
-    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if data.len() == 1488));
+    assert_matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if data.len() == 1488);
 }
 
 #[test]
 fn s_122_protocol_reject_of_lcp_is_fatal() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
     let output = bench.input(LCP, PROTOCOL_REJECT, 1, &[0xc0, 0x21, 1, 1, 0, 4]);
-    assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
+    assert_matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]);
     let output = bench.run_until(seconds(10));
-    assert!(matches!(output.last(), Some(LinkOutput::Finished(_))));
+    assert_matches!(output.last(), Some(LinkOutput::Finished(_)));
 }
 
 #[test]
@@ -357,16 +357,14 @@ fn unsupported_options_are_rejected_and_harmless_ones_acknowledged() {
         assert_eq!(bench.input(LCP, REQUEST, 3, option), [packet(LCP, NAK, 3, wanted)]);
     }
     let output = bench.input(LCP, REQUEST, 4, &[5, 6, 0, 0, 0, 0]);
-    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, NAK, 4, wanted)] if magic_of(wanted) != [0; 4]));
+    assert_matches!(&output[..], [LinkOutput::Packet(LCP, NAK, 4, wanted)] if magic_of(wanted) != [0; 4]);
 }
 
 #[test]
 fn unknown_code_is_rejected_and_informational_packets_are_counted() {
     let (mut bench, output) = LinkFixture::start(config_without_auth());
     let our_output = bench.input(LCP, 99, 5, &[1, 2]);
-    assert!(
-        matches!(&our_output[..], [LinkOutput::Packet(LCP, CODE_REJECT, _, data)] if *data == [99, 5, 0, 6, 1, 2])
-    );
+    assert_matches!(&our_output[..], [LinkOutput::Packet(LCP, CODE_REJECT, _, data)] if *data == [99, 5, 0, 6, 1, 2]);
     assert_eq!(bench.input(LCP, 12, 1, b"\0\0\0\0MSRASV5.20"), []);
     bench.open_lcp(&output);
     assert_eq!(bench.input(LCP, 12, 1, b"\0\0\0\0MSRASV5.20"), []);
@@ -390,7 +388,7 @@ fn setup_timeout_ends_a_link_stuck_in_authentication() {
     let (mut bench, output) = LinkFixture::start(config_without_auth());
     bench.open_lcp(&output);
     let output = bench.run_until(seconds(60));
-    assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
+    assert_matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]);
     let output = bench.run_until(seconds(70));
     assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::AuthTimeout(None))));
 }

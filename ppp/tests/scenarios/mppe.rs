@@ -1,5 +1,7 @@
 //! Tests MPPE negotiation with CCP, which runs before the network protocols.
 
+use std::assert_matches;
+
 use holdfast_ppp::mppe::{Keys, Mode, Status};
 
 use crate::fixture::*;
@@ -102,10 +104,10 @@ fn closing_link_no_longer_waits_for_the_auth_result() {
 #[test]
 fn without_keys_ccp_does_not_start() {
     let (bench, output) = authenticated_link(Mode::Required, None);
-    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]), "{output:?}");
+    assert_matches!(&output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]);
     assert_eq!(bench.link.mppe_status(), Status::NoKeys);
     let (_, output) = authenticated_link(Mode::Optional, None);
-    assert!(matches!(&output[..], [LinkOutput::Packet(IPCP, REQUEST, ..)]), "{output:?}");
+    assert_matches!(&output[..], [LinkOutput::Packet(IPCP, REQUEST, ..)]);
 }
 
 #[test]
@@ -124,7 +126,7 @@ fn stopping_or_restarting_ccp_ends_the_link_even_after_a_failover() {
         bench.link.resume_mppe();
         bench.link.set_data_seen();
         let output = bench.input(CCP, code, 2, data);
-        assert!(matches!(&output[..], [LinkOutput::Leave(_, Some(_))]), "{output:?}");
+        assert_matches!(&output[..], [LinkOutput::Leave(_, Some(_))]);
         assert_eq!(bench.link.mppe_status(), Status::Interrupted);
     }
 }

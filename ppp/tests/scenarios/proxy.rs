@@ -1,5 +1,7 @@
 //! Tests proxy LCP and proxy authentication (RFC 2661 §4.4.5).
 
+use std::assert_matches;
+
 use holdfast_ppp::{AuthMethod, Counter, Credential, LinkConfig, Proxy, Secret};
 
 use crate::fixture::*;
@@ -111,7 +113,7 @@ fn s_133_incomplete_proxy_authentication_triggers_a_new_challenge() {
         ("PAP where LCP says CHAP", Proxy { authen_type: Some(3), ..chap() }),
     ] {
         let (bench, output) = LinkFixture::start_with(config(), Some(&proxy));
-        assert!(matches!(output[..], [LinkOutput::Packet(CHAP, 1, ..)]), "{why}: {output:?}");
+        assert_matches!(output[..], [LinkOutput::Packet(CHAP, 1, ..)], "{why}: {output:?}");
         assert_eq!(bench.counts, [Counter::ProxyAuthRefused], "{why}");
     }
 }
@@ -120,7 +122,7 @@ fn s_133_incomplete_proxy_authentication_triggers_a_new_challenge() {
 fn s_134_proxy_authen_type_none_does_not_authenticate_the_peer() {
     let none = Proxy { authen_type: Some(4), ..chap() };
     let (_, output) = LinkFixture::start_with(config(), Some(&none));
-    assert!(matches!(output[..], [LinkOutput::Packet(CHAP, 1, ..)]), "{output:?}");
+    assert_matches!(output[..], [LinkOutput::Packet(CHAP, 1, ..)]);
 
     // If the configuration requires no authentication, the user name from the LAC is ignored.
     let open = Proxy { last_sent: Some([&SENT_CHAP[..4], &SENT_CHAP[9..]].concat()), ..none };
@@ -142,6 +144,6 @@ fn lcp_restart_by_the_client_discards_the_proxy_data() {
     let output = bench.input(LCP, REQUEST, 9, &PEER_OPTIONS);
     let (id, options) = last_request(&output, LCP);
     let output = bench.input(LCP, ACK, id, &options);
-    assert!(matches!(output[..], [LinkOutput::Packet(CHAP, 1, ..)]), "{output:?}");
+    assert_matches!(output[..], [LinkOutput::Packet(CHAP, 1, ..)]);
     assert_eq!(bench.verdict(serial, accept()), []);
 }

@@ -1,6 +1,7 @@
 //! Tests L2TPv3 message digests, challenges and hidden AVPs. The fixed digests were computed with Python and
 //! OpenSSL, for the secret `holdfast`.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use hmac::{Hmac, KeyInit, Mac};
@@ -142,7 +143,7 @@ fn v_10_v_12_a_message_without_the_right_digest_has_no_effect() {
         let mut peer = established();
         let before = peer.connection.progress();
         assert_eq!((peer.input(&wrong), peer.connection.progress()), (Vec::new(), before));
-        assert!(matches!(peer.events.last(), Some(ExtendedEvent::DigestRefused(_))));
+        assert_matches!(peer.events.last(), Some(ExtendedEvent::DigestRefused(_)));
         assert_eq!(peer.input(&[&hello[..], b"padding"].concat()).len(), 1);
     }
     for secret in [Some("another"), None] {

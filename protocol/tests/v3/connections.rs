@@ -1,5 +1,7 @@
 //! Tests the setup and teardown of L2TPv3 control connections.
 
+use std::assert_matches;
+
 use holdfast_protocol::message::Message;
 use holdfast_protocol::v3::{First, Offer, Opening, Rejection};
 use holdfast_protocol::{Connection, State, TunnelId, avp::Context};
@@ -128,7 +130,7 @@ fn ack_of_a_refusal_uses_the_connection_id_from_the_stopccn() {
 fn v_26_stopccn_with_connection_id_0_is_matched_by_the_peer_id() {
     let stop = message(0, (1, 0), 4, &[avp(1, [0, 1]), avp(61, THEIR_CONNECTION.to_be_bytes())]);
     let first = Opening::of(&stop).expect("version 3").read(TUNNEL, &secrets(None, None), false);
-    assert!(matches!(first, Ok(First::Stop(THEIR_CONNECTION))));
+    assert_matches!(first, Ok(First::Stop(THEIR_CONNECTION)));
     let mut peer = Peer::open(&message(0, (0, 0), 1, &setup_avps(&[])), None).expect("acceptable");
     peer.input(&stop);
     assert_eq!(peer.connection.state(), State::Closed);

@@ -1,5 +1,7 @@
 //! Tests L2TPv3 sessions, as initiator and as responder.
 
+use std::assert_matches;
+
 use holdfast_protocol::message::{Iccn, Icrq};
 use holdfast_protocol::v3::{Cookie, Format, Offer, Pseudowire};
 use holdfast_protocol::{Connection, Dial, Event, ExtendedEvent, SessionId};
@@ -86,11 +88,9 @@ fn v_08_v_51_speed_is_read_from_the_32_bit_or_64_bit_avp() {
     for (given, speed) in [(avp(24, [0, 0, 0, 9]), 9), (wide, 5_000), (avp_with(0, 0, 74, [1; 4]), 0)] {
         let mut peer = Peer::with_pending_call(&[]);
         peer.send(12, &session_id_avps(OUR_SESSION, &[given]));
-        assert!(
-            matches!(peer.events.last(), Some(ExtendedEvent::Basic(Event::CallConnected { iccn, .. })) if iccn.tx_speed == speed),
+        assert_matches!(peer.events.last(), Some(ExtendedEvent::Basic(Event::CallConnected { iccn, .. })) if iccn.tx_speed == speed,
             "{:?}",
-            peer.events
-        );
+            peer.events);
     }
 }
 

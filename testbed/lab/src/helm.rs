@@ -22,7 +22,7 @@ const ENVIRONMENTS: [(&str, &[&str], CachedProgramNames); 2] = [
 type CachedProgramNames = &'static [(&'static str, &'static str)];
 
 /// The official Python module for installing conda packages, so that users need no conda program.
-const INSTALLER: &str = "py-rattler==0.28.0";
+const INSTALLER: &str = "py-rattler==0.30.2";
 
 const INSTALL: &str = "
 import asyncio, os, sys

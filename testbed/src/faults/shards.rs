@@ -45,8 +45,8 @@ pub fn spread(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     // Each shard has a quarter of the sessions, so it must have a quarter of their datagrams.
     let received = |index: usize| after.shards[index].rx_packets - before.shards[index].rx_packets;
     let all: u64 = (0..SHARDS).map(received).sum();
-    for index in 0..SHARDS {
-        let (of_shard, fair) = (received(index), all * after.shards[index].sessions / u64::from(SESSIONS));
+    for (index, shard) in after.shards.iter().enumerate() {
+        let (of_shard, fair) = (received(index), all * shard.sessions / u64::from(SESSIONS));
         ensure(of_shard.abs_diff(fair) <= fair / 20, || {
             format!("shard {index} received {of_shard} datagrams of {all}, its sessions sent about {fair}")
         })?;

@@ -68,6 +68,8 @@ fn mutate(input: &mut Vec<u8>, other: &[u8], random: &mut StdRng) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -79,7 +81,7 @@ mod tests {
         };
         let find = || fuzz(target, &[b"abcdef".to_vec()], 7, FuzzBudget::Runs(1_000_000));
         let input = find().expect_err("the fault is two mutations away");
-        assert!(matches!(input[..], [b'a', 0xff, _, 0, ..]), "{input:?}");
+        assert_matches!(input[..], [b'a', 0xff, _, 0, ..]);
         assert_eq!(find(), Err(input));
     }
 }

@@ -110,7 +110,7 @@ impl BillingInvariant {
                     .check_record(world, key.clone(), *octets, responders)
                     .and_then(|record| {
                         let due = self.queries[&key].account.minimum_for_stop(&record.responders, closed);
-                        (*octets >= due).then_some(()).ok_or_else(|| {
+                        (*octets >= due).ok_or_else(|| {
                         format!(
                             "node {node} bills {octets} bytes for {id}, but the nodes {responders:?} know of {due}"
                         )

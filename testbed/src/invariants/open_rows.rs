@@ -60,9 +60,8 @@ impl OpenSessionStoredInvariant {
             return Err(format!("row {}/{} is open without an address", key.0, key.1));
         };
         self.opened.insert(key, address);
-        match self.granted.contains(&(key, address)) {
-            true => Ok(()),
-            false => Err(format!("row {}/{} opens with {address}, which was never assigned", key.0, key.1)),
-        }
+        self.granted
+            .contains(&(key, address))
+            .ok_or_else(|| format!("row {}/{} opens with {address}, which was never assigned", key.0, key.1))
     }
 }

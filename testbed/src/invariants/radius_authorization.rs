@@ -51,10 +51,9 @@ impl RadiusAuthorizationInvariant {
         let classes = &ppp.classes;
         let (tunnel, id, ..) = session;
         if !(world.has_radius() && is_radius_user(&ppp.user)) {
-            return match classes.is_empty() {
-                true => Ok(()),
-                false => Err(format!("session {tunnel}/{id} is a local user's and has {classes:?}")),
-            };
+            return classes
+                .is_empty()
+                .ok_or_else(|| format!("session {tunnel}/{id} is a local user's and has {classes:?}"));
         }
         let [class] = &classes[..] else {
             return Err(format!("session {tunnel}/{id} is online with the classes {classes:?}"));

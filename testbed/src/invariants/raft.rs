@@ -45,9 +45,7 @@ impl Invariant for RaftSafetyInvariant {
         if self.digests.len() > MAX_STORED_DIGESTS {
             self.digests.pop_first();
         }
-        match digest == expected {
-            true => Ok(()),
-            false => Err(format!("the tables of nodes {other} and {node} differ at index {applied}")),
-        }
+        (digest == expected)
+            .ok_or_else(|| format!("the tables of nodes {other} and {node} differ at index {applied}"))
     }
 }

@@ -95,10 +95,8 @@ impl RideThroughInvariant {
             return Err(format!("tunnel {id} skips a message that its LAC has not retransmitted yet"));
         }
         let from = tunnel.in_order_at.saturating_sub(2 * DOUBT_TIMEOUT);
-        match tunnel.restored_at >= from || !world.was_calm(from, world.now()) {
-            true => Ok(()),
-            false => Err(format!("tunnel {id} skips a message although it is not in doubt")),
-        }
+        (tunnel.restored_at >= from || !world.was_calm(from, world.now()))
+            .ok_or_else(|| format!("tunnel {id} skips a message although it is not in doubt"))
     }
 }
 

@@ -9,7 +9,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
         for (case, result) in bonding(node, &context.filter) {
             let checked = result.map_err(|error| error.to_string()).and_then(|result| {
                 println!("{result}");
-                result.is_as_expected.then_some(()).ok_or_else(|| result.to_string())
+                result.is_as_expected.ok_or_else(|| result.to_string())
             });
             outcome.add(&case, checked);
         }

@@ -49,7 +49,7 @@ pub fn sim(context: &TestRunContext) -> SuiteOutcome {
     let (passed, transcript) =
         run_captured(Command::new(current_executable()).arg("sim").args(seeds), SIM_TIMEOUT);
     transcript.lines().for_each(|line| println!("    {line}"));
-    SuiteOutcome::single("sim", passed.then_some(()).ok_or(transcript))
+    SuiteOutcome::single("sim", passed.ok_or(transcript))
 }
 
 /// Runs the restart storm in parallel with the timed kills, because both mostly wait for timers.
@@ -107,7 +107,7 @@ fn refused_calls_are_found(node: &Path) -> SuiteOutcome {
     let expected = ["lost 0,", " 20 tunnels took no new call", " 40 calls failed"];
     let is_found = !passed && expected.iter().all(|text| transcript.contains(text));
     let error = || format!("the scenario should have failed with {expected:?}:\n{transcript}");
-    SuiteOutcome::single("refused calls fail kill-owner", is_found.then_some(()).ok_or_else(error))
+    SuiteOutcome::single("refused calls fail kill-owner", is_found.ok_or_else(error))
 }
 
 pub fn faults(context: &TestRunContext) -> SuiteOutcome {

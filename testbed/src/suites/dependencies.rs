@@ -27,19 +27,20 @@ const ALLOWED_DUPLICATES: &[(&str, &str, &str)] = &[
     ("bit-vec", "0.9", "nothing that is built"),
     ("foldhash", "0.1", "prost-build"),
     ("getrandom", "0.2", "ring"),
-    ("getrandom", "0.3", "nothing that is built"),
     ("hashbrown", "0.14", "dashmap"),
     ("hashbrown", "0.15", "prost-build"),
     ("itertools", "0.13", "criterion"),
-    ("itertools", "0.14", "prost-build"),
-    ("logos", "0.15", "protox"),
-    ("logos-codegen", "0.15", "protox"),
-    ("logos-derive", "0.15", "protox"),
+    ("lock_api", "0.4", "actix, dashmap"),
+    ("parking_lot", "0.12", "actix"),
+    ("parking_lot_core", "0.9", "actix, dashmap"),
     ("rand", "0.8", "raft"),
     ("rand_core", "0.6", "raft"),
+    ("smallvec", "1.", "actix, hyper"),
     ("syn", "2.", "actix, raft"),
     ("thiserror", "1.", "raft"),
     ("thiserror-impl", "1.", "raft"),
+    ("unicode-width", "0.1", "protox"),
+    ("untrusted", "0.7", "nothing that is built"),
 ];
 
 /// The output of `cargo metadata`.
@@ -113,10 +114,7 @@ fn versions(packages: &[Package]) -> Result<(), String> {
 
 fn fail_if_any(wrong: impl Iterator<Item = String>) -> Result<(), String> {
     let wrong: Vec<String> = wrong.collect();
-    match wrong.is_empty() {
-        true => Ok(()),
-        false => Err(wrong.join("\n")),
-    }
+    wrong.is_empty().ok_or_else(|| wrong.join("\n"))
 }
 
 #[cfg(test)]

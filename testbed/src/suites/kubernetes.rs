@@ -27,10 +27,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
         print!("{}", kubernetes::table(&seen));
         let mut outcome = SuiteOutcome::default();
         for one in &seen {
-            let result = match one.is_undisturbed() {
-                true => Ok(()),
-                false => Err(format!("{one:?}")),
-            };
+            let result = one.is_undisturbed().ok_or_else(|| format!("{one:?}"));
             outcome.add(&one.what, result);
         }
         outcome

@@ -137,10 +137,7 @@ fn lint_metrics(promtool: &Path, metrics: &str) -> Result<(), String> {
     drop(input);
     let output = child.wait_with_output().map_err(|error| error.to_string())?;
     let text = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(format!("promtool check metrics: {text}")),
-    }
+    output.status.success().ok_or_else(|| format!("promtool check metrics: {text}"))
 }
 
 fn every_name_is_known(file: &PathBuf, exported: &BTreeSet<&str>) -> Result<(), String> {
@@ -149,10 +146,9 @@ fn every_name_is_known(file: &PathBuf, exported: &BTreeSet<&str>) -> Result<(), 
         exported.contains(name) || CLUSTER_ONLY_METRICS.contains(name) || RADIUS_ONLY_METRICS.contains(name)
     };
     let unknown: BTreeSet<&str> = metric_names(&text).filter(|name| !is_known(name)).collect();
-    match unknown.is_empty() {
-        true => Ok(()),
-        false => Err(format!("{} uses metrics that no node exports: {unknown:?}", file.display())),
-    }
+    unknown
+        .is_empty()
+        .ok_or_else(|| format!("{} uses metrics that no node exports: {unknown:?}", file.display()))
 }
 
 /// Returns the words in `text` that start with `holdfast_`.

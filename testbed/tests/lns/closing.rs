@@ -1,6 +1,7 @@
 //! Tests tunnel teardown: closed tunnels that stay in the table (tombstones), dead peers and abandoned
 //! tunnels (S-27, S-40).
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_cluster::records::TunnelState;
@@ -82,7 +83,7 @@ fn stopccn_is_retransmitted_across_a_restart() {
     world.impairment = Impairment::default();
     world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(2));
-    assert!(matches!(world.lacs[0].closed, Some(CloseReason::Peer(_))));
+    assert_matches!(world.lacs[0].closed, Some(CloseReason::Peer(_)));
     world.run_for(seconds(60));
     assert_eq!(world.table().tunnel_count(), 0);
 }

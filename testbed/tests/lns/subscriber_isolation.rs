@@ -1,5 +1,6 @@
 //! Tests that bad RADIUS records and misbehaving subscribers do not affect the other subscribers of a tunnel.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_cluster::Refusal;
@@ -127,7 +128,7 @@ fn recently_released_address_is_refused_and_the_refusal_names_the_new_user() {
     let world = reassign_address(|grant| grant.address = Some(FIRST.into()));
     let (name, refusal) = world.refused.first().expect("for 30 s");
     assert_eq!(name, user(2).to_string().as_bytes());
-    assert!(matches!(refusal, Refusal::Address { .. }), "{refusal:?}");
+    assert_matches!(refusal, Refusal::Address { .. });
     assert_eq!(world.actor_restarts(), 0);
 }
 

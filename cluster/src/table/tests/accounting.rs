@@ -1,5 +1,7 @@
 //! Tests of pending accounting records and of the replicated clock.
 
+use std::assert_matches;
+
 use super::*;
 
 use crate::commands::{Acknowledge, Command, FinalTraffic, Finalize, Raise, Tick};
@@ -70,7 +72,7 @@ fn replicated_clock_advances_in_bounded_steps_and_never_goes_back() {
 #[test]
 fn an_unknown_command_is_refused() {
     let mut bench = TableFixture::new();
-    assert!(matches!(refusal(bench.run(Command { kind: None })), Refusal::Malformed(_)));
+    assert_matches!(refusal(bench.run(Command { kind: None })), Refusal::Malformed(_));
 }
 
 fn finalize(sequence: u64, input_octets: u64) -> Finalize {
@@ -85,7 +87,7 @@ fn s_161_final_counters_are_stored_once_in_the_stop() {
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     assert!(bench.remove(0x0301, 1).is_accepted());
     let early = bench.run(finalize(1, 7));
-    assert!(matches!(refusal(early), Refusal::Malformed(_)), "older members do not know it");
+    assert_matches!(refusal(early), Refusal::Malformed(_), "older members do not know it");
 
     let version = TRAFFIC_FINAL_FROM;
     assert!(bench.run(Raise { version }).is_accepted());

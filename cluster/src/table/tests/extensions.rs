@@ -1,5 +1,7 @@
 //! Tests of the rows' extension lists.
 
+use std::assert_matches;
+
 use super::*;
 
 use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, PutSession, Raise, Tick};
@@ -37,7 +39,7 @@ fn tags(bench: &TableFixture) -> [Vec<u32>; 2] {
 #[test]
 fn version_11_refuses_extensions() {
     let mut bench = fixture_with_version(EXTENSIONS_FROM - 1);
-    assert!(matches!(refusal(extend(&mut bench, vec![set_unknown_extension()])), Refusal::Malformed(_)));
+    assert_matches!(refusal(extend(&mut bench, vec![set_unknown_extension()])), Refusal::Malformed(_));
     assert!(bench.effects.is_empty());
 }
 
@@ -48,10 +50,10 @@ fn unknown_extensions_survive_other_changes_and_a_snapshot() {
         extend(&mut bench, vec![set_unknown_extension(), set_unknown_extension().of_session(session(1))])
             .is_accepted()
     );
-    assert!(matches!(
+    assert_matches!(
         bench.effects[..],
         [Effect::TunnelChanged { .. }, Effect::SessionChanged { before_open: true, after_open: true, .. }]
-    ));
+    );
     assert!(extend(&mut bench, vec![ExtensionChange::set(&AuditDue::new(7, 8))]).is_accepted());
     assert!(bench.put(TUNNEL, open(1, "alice", address(2))).is_accepted());
     assert!(bench.put_replacing(TUNNEL, open(2, "alice", address(2)), Some((TUNNEL, 1))).is_accepted());
@@ -88,7 +90,7 @@ fn exceeding_the_extension_limit_rejects_the_whole_change() {
             ExtendedCommand::from(ChangeTunnel { sessions: vec![put.into()], ..bench.next_change(TUNNEL) });
         changes.insert(0, set_unknown_extension());
         let verdict = bench.run(change.clone().with_extensions(changes.clone()));
-        assert!(matches!(verdict, Verdict::Refused(why) if why.session() == Some(session(2))));
+        assert_matches!(verdict, Verdict::Refused(why) if why.session() == Some(session(2)));
         assert!(tags(&bench)[0].is_empty() && bench.table.holder(address(2).into()).is_none());
         changes.pop();
         assert!(bench.run(change.with_extensions(changes)).is_accepted());
@@ -129,7 +131,7 @@ fn only_commands_that_write_a_tunnel_take_extensions() {
         ExtensionChange::set_encoded(0, false, Vec::new()),
         ExtensionChange { session_id: 1 << 16, ..set_unknown_extension() },
     ] {
-        assert!(matches!(refusal(extend(&mut bench, vec![invalid])), Refusal::Malformed(_)));
+        assert_matches!(refusal(extend(&mut bench, vec![invalid])), Refusal::Malformed(_));
     }
 }
 

@@ -5,6 +5,8 @@
 //! `Take` registers a starting process and claims groups for it. `Assign` is a failover, and `Move` is a
 //! planned handover.
 
+use std::assert_matches;
+
 use holdfast_protocol::Group;
 
 use super::*;
@@ -75,14 +77,14 @@ fn tunnel_change_from_before_an_actor_restart_is_refused() {
     let reclaim = Reclaim { tunnel_id: 0x0301, life: first_life(1) + 1 };
     assert!(bench.run(reclaim).is_accepted());
     assert!(bench.run(reclaim).is_accepted(), "a repeat");
-    assert!(matches!(refusal(bench.run(late)), Refusal::Deposed { .. }));
+    assert_matches!(refusal(bench.run(late)), Refusal::Deposed { .. });
     assert_eq!(bench.next_change(0x0301).revision, 3, "the revision continues");
     let next = bench.next_change(0x0301);
     assert!(bench.run(next).is_accepted());
     let earlier = Reclaim { tunnel_id: 0x0301, life: first_life(1) };
-    assert!(matches!(refusal(bench.run(earlier)), Refusal::Deposed { .. }));
+    assert_matches!(refusal(bench.run(earlier)), Refusal::Deposed { .. });
     let foreign = Reclaim { tunnel_id: 0x0301, life: first_life(9) };
-    assert!(matches!(refusal(bench.run(foreign)), Refusal::Deposed { .. }), "an epoch that never existed");
+    assert_matches!(refusal(bench.run(foreign)), Refusal::Deposed { .. }, "an epoch that never existed");
 }
 
 /// Returns a table in which node 1 owns all groups, and nodes 2 and 3 have registered.
@@ -115,7 +117,7 @@ fn dead_nodes_groups_are_spread_over_live_nodes() {
         let group = bench.table.ownership(group);
         assert_eq!((group.epoch, group.incarnation), (Epoch::new(2), group.owner.get() * 10));
     }
-    assert!(matches!(refusal(bench.run(late)), Refusal::Deposed { .. }));
+    assert_matches!(refusal(bench.run(late)), Refusal::Deposed { .. });
 }
 
 #[test]
@@ -198,9 +200,9 @@ fn groups_move_to_registered_nodes_only() {
     let mut bench = three_nodes();
     assert_eq!(refusal(bench.run(move_command([3], 9))), Refusal::NotRegistered(NodeId::new(9)));
     assert_eq!(refusal(bench.run(move_command([3], 0))), Refusal::NotRegistered(NodeId::NONE));
-    assert!(matches!(refusal(bench.run(move_command([3, 256], 2))), Refusal::Malformed(_)));
+    assert_matches!(refusal(bench.run(move_command([3, 256], 2))), Refusal::Malformed(_));
     let many = (0..300).map(|_| 1);
-    assert!(matches!(refusal(bench.run(move_command(many, 2))), Refusal::Malformed(_)));
+    assert_matches!(refusal(bench.run(move_command(many, 2))), Refusal::Malformed(_));
     assert_eq!(bench.table.groups_of(NodeId::new(1)).count(), 256, "no part of the command was applied");
 }
 
@@ -210,6 +212,6 @@ fn take_command_without_groups_registers_the_process() {
     assert_eq!(bench.table.incarnation(NodeId::new(2)), None);
     assert!(bench.run(take([], 2, 4)).is_accepted());
     assert_eq!(bench.table.incarnation(NodeId::new(2)), Some(4));
-    assert!(matches!(refusal(bench.run(take([], 2, 3))), Refusal::StaleIncarnation { .. }));
-    assert!(matches!(refusal(bench.run(take([], 0, 1))), Refusal::Malformed(_)));
+    assert_matches!(refusal(bench.run(take([], 2, 3))), Refusal::StaleIncarnation { .. });
+    assert_matches!(refusal(bench.run(take([], 0, 1))), Refusal::Malformed(_));
 }

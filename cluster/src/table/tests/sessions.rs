@@ -1,5 +1,7 @@
 //! Tests of session changes and address assignment.
 
+use std::assert_matches;
+
 use super::*;
 
 use crate::commands::{ChangeTunnel, PutSession, RemoveSession, SessionKey};
@@ -25,7 +27,7 @@ fn a_session_does_not_go_back_to_wait_connect() {
     assert!(bench.put(0x0301, connected(7)).is_accepted());
     let mut back = connected(7);
     back.state = SessionState::WaitConnect as i32;
-    assert!(matches!(refusal(bench.put(0x0301, back)), Refusal::Malformed(_)));
+    assert_matches!(refusal(bench.put(0x0301, back)), Refusal::Malformed(_));
 }
 
 #[test]
@@ -107,7 +109,7 @@ fn s_153_redial_replaces_the_users_stale_session() {
     bench.establish(0x0402);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let conflicting = bench.put_replacing(0x0402, open(9, "bob", address(1)), Some((0x0301, 1)));
-    assert!(matches!(refusal(conflicting), Refusal::Address { why: AddressRefusal::OtherUser, .. }));
+    assert_matches!(refusal(conflicting), Refusal::Address { why: AddressRefusal::OtherUser, .. });
 
     assert!(bench.put_replacing(0x0402, open(9, "ann", address(1)), Some((0x0301, 1))).is_accepted());
     assert_eq!(bench.table.holder(address(1).into()), Some((tunnel(0x0402), session(9))));
@@ -144,10 +146,10 @@ fn s_153_another_users_session_is_replaced_on_request() {
             // The replaced session is closed, and its user has no special claim to the address.
             assert!(bench.session(0x0301, 1).is_some_and(|row| !row.is_open()));
             assert!(bench.remove(0x0301, 1).is_accepted());
-            assert!(matches!(
+            assert_matches!(
                 refusal(bench.put(0x0301, open(3, "ann", address(1)))),
                 Refusal::Address { why: AddressRefusal::Taken { .. }, .. }
-            ));
+            );
         }
     }
 }
@@ -163,7 +165,7 @@ fn invalid_prefix_is_refused() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let mut wrong = open(1, "ann", address(1));
     wrong.ppp.as_mut().expect("open").addresses = vec![Prefix { address: vec![1, 2], length: 16 }];
-    assert!(matches!(refusal(bench.put(0x0301, wrong)), Refusal::Malformed(_)));
+    assert_matches!(refusal(bench.put(0x0301, wrong)), Refusal::Malformed(_));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests of taking and restoring snapshots.
 
+use std::assert_matches;
+
 use super::*;
 
 use crate::commands::CreateTunnel;
@@ -27,13 +29,13 @@ fn snapshot_restores_the_whole_table() {
         refusal(again.put(0x0301, open(301, "x", address(2)))),
         Refusal::Address { session: session(301), why: AddressRefusal::Resting }
     );
-    assert!(matches!(
+    assert_matches!(
         refusal(again.put(0x0301, open(301, "x", address(4)))),
         Refusal::Address { why: AddressRefusal::Taken { .. }, .. }
-    ));
+    );
     let twin = TunnelRow { peer_tunnel_id: 0x0402, ..tunnel_row(0x0403) };
     let twin = CreateTunnel { row: Some(twin), ..create(0x0403) };
-    assert!(matches!(refusal(again.run(twin)), Refusal::HalfOpen { .. }));
+    assert_matches!(refusal(again.run(twin)), Refusal::HalfOpen { .. });
 }
 
 #[test]

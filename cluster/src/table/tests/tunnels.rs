@@ -1,5 +1,7 @@
 //! Tests of tunnel creation, revisions, sequence numbers and removal.
 
+use std::assert_matches;
+
 use super::*;
 use crate::ids::NodeId;
 
@@ -13,7 +15,7 @@ use crate::testing::{TableFixture, address, connected, create, open, tunnel_row}
 #[test]
 fn creation_in_an_unowned_group_is_refused() {
     let mut bench = TableFixture { table: Table::new(), ..TableFixture::new() };
-    assert!(matches!(refusal(bench.run(create(0x0301))), Refusal::Deposed { .. }));
+    assert_matches!(refusal(bench.run(create(0x0301))), Refusal::Deposed { .. });
 }
 
 #[test]
@@ -65,7 +67,7 @@ fn removed_tunnel_id_cannot_be_reused_for_a_minute() {
 fn only_a_closed_tunnel_can_be_removed() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let remove = RemoveTunnel { tunnel_id: 0x0301, life: first_life(1) };
-    assert!(matches!(refusal(bench.run(remove)), Refusal::Malformed(_)));
+    assert_matches!(refusal(bench.run(remove)), Refusal::Malformed(_));
 }
 
 #[test]
@@ -110,7 +112,7 @@ fn messages_are_queued_in_ns_order_until_acknowledged() {
         ChangeTunnel { acknowledged: Some(4), ..bench.next_change(0x0301) },
         ChangeTunnel { acknowledged: Some(0x1_0000), ..bench.next_change(0x0301) },
     ] {
-        assert!(matches!(refusal(bench.run(wrong)), Refusal::Malformed(_)));
+        assert_matches!(refusal(bench.run(wrong)), Refusal::Malformed(_));
     }
     assert_eq!(row(&bench, 0x0301).revision, 3, "a refused change changes nothing");
 }
@@ -135,7 +137,7 @@ fn unacknowledged_messages_are_bounded() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let messages = (1..=UNACKNOWLEDGED_MAX as u32).map(|ns| QueuedMessage { ns, octets: vec![] }).collect();
     let change = ChangeTunnel { messages, ..bench.next_change(0x0301) };
-    assert!(matches!(refusal(bench.run(change)), Refusal::Full(_)));
+    assert_matches!(refusal(bench.run(change)), Refusal::Full(_));
 }
 
 #[test]
@@ -153,7 +155,7 @@ fn closing_a_tunnel_removes_its_sessions() {
     assert_eq!((stop.kind, stop.terminate_cause), (AccountingKind::Stop, 2));
     assert_eq!(refusal(bench.put(0x0301, connected(2))), Refusal::NotEstablished);
     let back = ChangeTunnel { update: close(TunnelState::Established, 0), ..bench.next_change(0x0301) };
-    assert!(matches!(refusal(bench.run(back)), Refusal::Malformed(_)));
+    assert_matches!(refusal(bench.run(back)), Refusal::Malformed(_));
 }
 
 /// A new outbound tunnel has no peer tunnel ID yet, and several may go to the same peer.

@@ -1,5 +1,7 @@
 //! Tests of the table version and of the features that depend on it.
 
+use std::assert_matches;
+
 use super::*;
 use crate::commands::{ExtendedCommand, Raise, Reclaim, RemoveTunnel};
 use crate::failure_timeout_and_lease::Timers;
@@ -19,7 +21,7 @@ fn table_version_never_decreases() {
         assert_eq!(bench.table.version(), COMMAND_VERSION);
     }
     let unknown = Raise { version: COMMAND_VERSION + 1 };
-    assert!(matches!(refusal(bench.run(unknown)), Refusal::Malformed(_)));
+    assert_matches!(refusal(bench.run(unknown)), Refusal::Malformed(_));
 }
 
 #[test]

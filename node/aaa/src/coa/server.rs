@@ -132,6 +132,7 @@ struct CacheKey {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::net::SocketAddr;
     use std::time::Duration;
 
@@ -266,7 +267,7 @@ mod tests {
             assert_eq!(again, answer);
         }
         let other = server.handle_input(&policy, NOW, UNIX, from(5), &stamped(2, UNIX));
-        assert!(matches!(other, CoaAction::Work(_)), "another id is another request");
+        assert_matches!(other, CoaAction::Work(_), "another id is another request");
     }
 
     #[test]
@@ -279,10 +280,10 @@ mod tests {
             let after_s = Duration::from_secs(after);
             server.handle_input(&policy, NOW + after_s, UNIX + after, from(5), &octets)
         };
-        assert!(matches!(send(0), CoaAction::Work(_)));
-        assert!(matches!(send(301), CoaAction::Drop(CoaDropReason::UnderWay)));
-        assert!(matches!(send(600), CoaAction::Drop(CoaDropReason::UnderWay)));
-        assert!(matches!(send(601), CoaAction::Drop(CoaDropReason::OutOfWindow)));
+        assert_matches!(send(0), CoaAction::Work(_));
+        assert_matches!(send(301), CoaAction::Drop(CoaDropReason::UnderWay));
+        assert_matches!(send(600), CoaAction::Drop(CoaDropReason::UnderWay));
+        assert_matches!(send(601), CoaAction::Drop(CoaDropReason::OutOfWindow));
         assert_eq!(server.remembered(), 0);
     }
 
@@ -293,11 +294,11 @@ mod tests {
         let octets = request(1, |_| ());
         for port in [5, 6] {
             let arrival = server.handle_input(&lenient, NOW, UNIX, from(port), &octets);
-            assert!(matches!(arrival, CoaAction::Work(_)));
+            assert_matches!(arrival, CoaAction::Work(_));
         }
         let later = NOW + lenient.window;
         let arrival = server.handle_input(&lenient, later, UNIX + 300, from(5), &octets);
-        assert!(matches!(arrival, CoaAction::Work(_)), "forgotten");
+        assert_matches!(arrival, CoaAction::Work(_), "forgotten");
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 mod reconfiguration;
 
+use std::assert_matches;
+
 use holdfast_config::{AddressConflict, PrefixPoolConfig, Secret, UserPrefixes};
 use holdfast_protocol::Group;
 use holdfast_protocol::{SessionId, TunnelId};
@@ -190,7 +192,7 @@ fn named_pool_allocates_from_all_its_prefixes() {
     assert_eq!(pick("a").as_deref(), Ok("10.1.0.2"));
     assert_eq!(pick("b").as_deref(), Ok("10.2.0.2"), "a slice shared by all groups");
     assert_eq!(pick("c").as_deref(), Ok("10.1.0.3"), "a slice of other groups");
-    assert!(matches!(pick("d"), Err(AllocationError::Exhausted { .. })));
+    assert_matches!(pick("d"), Err(AllocationError::Exhausted { .. }));
     assert_eq!(
         pools.reserve(T(0), Some("r"), "a", STANDALONE_REQUEST),
         Err(AllocationError::NoPool("r".to_owned()))

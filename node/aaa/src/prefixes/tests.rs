@@ -1,5 +1,7 @@
 //! Tests of prefix allocation and release, in virtual time.
 
+use std::assert_matches;
+
 use holdfast_config::{AddressConflict, PrefixPoolConfig, Secret, UserPrefixes};
 use holdfast_lns::subscriber_profile::PrefixAssignment;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
@@ -258,7 +260,7 @@ fn fixed_prefix_is_exclusive_and_moves_to_the_users_new_session() {
     assert_eq!(assign(1, "bob", &ANY), Ok(Some(net("2001:db8:200:100::/56"))));
     assert!(assign(2, "eve", &ANY).is_err());
     assert_eq!(assign(3, "ada", &assignment), Ok(Some(fixed)));
-    assert!(matches!(assign(4, "eve", &assignment), Err(PrefixError::Taken { .. })));
+    assert_matches!(assign(4, "eve", &assignment), Err(PrefixError::Taken { .. }));
     prefixes.settle(T(1), 1, key(3), "ada", NONE, [None, Some(fixed)]);
     let again = prefixes.assign(
         T(2),
@@ -314,7 +316,7 @@ fn prefix_overlapping_another_session_is_rejected() {
     prefixes.settle(T(0), 1, key(1), "ada", NONE, owned);
     for assignment in ["2001:db8:5:2::/64", "2001:db8:5:1::/64", "2001:db8::/40"] {
         let outcome = fixed(&mut prefixes, 1, 2, "bob", assignment);
-        assert!(matches!(outcome, Err(PrefixError::Taken { .. })), "{assignment}: {outcome:?}");
+        assert_matches!(outcome, Err(PrefixError::Taken { .. }), "{assignment}: {outcome:?}");
     }
     assert_eq!(fixed(&mut prefixes, 1, 2, "bob", "2001:db8:5:100::/56"), Ok(()));
     assert_eq!(fixed(&mut prefixes, 1, 3, "ada", "2001:db8:5::/56"), Ok(()), "the same user reconnects");
@@ -338,7 +340,7 @@ fn pool_skips_prefixes_that_overlap_a_fixed_prefix() {
     prefixes.settle(T(0), 1, key(2), "bob", NONE, [None, Some(net("2001:db8:100:2::/72"))]);
     assert_eq!(link(&mut prefixes, 1, 3, "eve"), net("2001:db8:100:3::/64"));
     let full = prefixes.assign(T(1), key(4), "cid", PrefixKind::Link, &ANY, request_for_group(Group::new(1)));
-    assert!(matches!(full, Err(PrefixError::Exhausted { .. })), "{full:?}");
+    assert_matches!(full, Err(PrefixError::Exhausted { .. }));
 }
 
 #[test]
@@ -398,7 +400,7 @@ fn a_login_replaces_one_session_at_most() {
     let claim = claim(key(3), "eve", AddressConflict::Replace);
     let first = prefixes.reserve_fixed(T(1), PrefixKind::Delegated, delegated, claim, None);
     let second = prefixes.reserve_fixed(T(1), PrefixKind::Link, link, claim, first.expect("replaces ada"));
-    assert!(matches!(second, Err(PrefixError::Taken { .. })), "{second:?}");
+    assert_matches!(second, Err(PrefixError::Taken { .. }));
 }
 
 #[test]
@@ -407,7 +409,7 @@ fn local_users_that_differ_only_in_letter_case_are_two_users() {
     let mut prefixes = PrefixAllocator::new(&[], &[user("ada", assignment), user("Ada", "2001:db8:6::/56")]);
     prefixes.settle(T(0), 1, key(1), "Ada", NONE, [None, Some(net(assignment))]);
     let outcome = fixed(&mut prefixes, 1, 2, "ada", assignment);
-    assert!(matches!(outcome, Err(PrefixError::Taken { .. })), "{outcome:?}");
+    assert_matches!(outcome, Err(PrefixError::Taken { .. }));
 }
 
 #[test]

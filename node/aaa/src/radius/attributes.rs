@@ -87,8 +87,7 @@ impl<'a> Attribute<'a> {
     /// Iterates over the sub-attributes of a Vendor-Specific attribute (RFC 2865 §5.26). Stops at data that
     /// is not in type-length-value format, because vendors may use other formats.
     pub fn of_vendor(&self) -> impl Iterator<Item = Attribute<'a>> + use<'a> {
-        let inside =
-            Some(self.value).filter(|_| self.vendor.is_none() && self.kind == attribute::VENDOR_SPECIFIC);
+        let inside = (self.vendor.is_none() && self.kind == attribute::VENDOR_SPECIFIC).then_some(self.value);
         let (vendor, mut rest) = match inside.and_then(|value| value.split_first_chunk()) {
             Some((vendor, rest)) => (u32::from_be_bytes(*vendor), rest),
             None => (0, &[][..]),

@@ -99,10 +99,7 @@ pub fn has_message_authenticator(packet: &Packet<'_>) -> bool {
 
 fn check_signature(packet: &Packet<'_>, field: &[u8; 16], secret: &[u8]) -> Result<(), VerifyError> {
     let right = signature(packet.octets(), field, secret);
-    match bool::from(right.ct_eq(&packet.authenticator())) {
-        true => Ok(()),
-        false => Err(VerifyError::Authenticator),
-    }
+    (bool::from(right.ct_eq(&packet.authenticator()))).ok_or(VerifyError::Authenticator)
 }
 
 /// Returns whether the packet has a Message-Authenticator, or an error if it has an invalid one.
@@ -218,7 +215,7 @@ pub fn reveal_salted(reply: &Packet<'_>, secret: &[u8], request_authenticator: &
 /// instead of a previous block.
 fn hide(blocks: &mut [u8], secret: &[u8], start: &[&[u8]]) {
     let mut cover = keystream_block(secret, start);
-    for block in blocks.chunks_exact_mut(BLOCK) {
+    for block in blocks.as_chunks_mut::<BLOCK>().0 {
         block.iter_mut().zip(cover).for_each(|(octet, cover)| *octet ^= cover);
         cover = self::keystream_block(secret, &[block]);
     }
@@ -227,7 +224,7 @@ fn hide(blocks: &mut [u8], secret: &[u8], start: &[&[u8]]) {
 fn reveal(hidden: &[u8], secret: &[u8], start: &[&[u8]]) -> Zeroizing<Vec<u8>> {
     let mut cover = keystream_block(secret, start);
     let mut plain = Zeroizing::new(Vec::with_capacity(hidden.len()));
-    for block in hidden.chunks_exact(BLOCK) {
+    for block in hidden.as_chunks::<BLOCK>().0 {
         plain.extend(block.iter().zip(cover).map(|(octet, cover)| octet ^ cover));
         cover = self::keystream_block(secret, &[block]);
     }

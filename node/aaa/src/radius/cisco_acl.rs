@@ -205,6 +205,8 @@ fn options(mut words: Words<'_>, protocol: &str) -> ParseResult<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn rule(text: &str, family: Family) -> ParseResult<String> {
@@ -242,7 +244,7 @@ mod tests {
         ] {
             assert_eq!(rule(entry, Family::V6).as_deref(), Ok(expected));
         }
-        assert!(matches!(AclEntry::parse("remark late payers", Family::V4), Ok(None)));
+        assert_matches!(AclEntry::parse("remark late payers", Family::V4), Ok(None));
     }
 
     #[test]

@@ -201,6 +201,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::path::Path;
 
     use super::*;
@@ -223,7 +224,7 @@ mod tests {
         .expect("valid config");
         let [garden, none] = &config.filters[..] else { panic!("expected two filters") };
         assert_eq!((garden.rules.len(), config.policies[0].filters.len()), (2, 2));
-        assert!(matches!(garden.answer(), DenyReply::Portal(_)));
+        assert_matches!(garden.answer(), DenyReply::Portal(_));
         assert_eq!((none.answer(), none.rules.len()), (DenyReply::Silence, 0));
     }
 

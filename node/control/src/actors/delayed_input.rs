@@ -56,7 +56,8 @@ mod tests {
     async fn only_a_running_actor_gets_its_delayed_input() {
         for is_running in [true, false] {
             let (sender, mut inputs) = unbounded_channel();
-            let _address = Some(Supervisor::start(|_| Recorder(sender))).filter(|_| is_running);
+            // The actor stops when its address is dropped.
+            let _address = is_running.then_some(Supervisor::start(|_| Recorder(sender)));
             assert_eq!(inputs.recv().await.is_some(), is_running);
         }
     }

@@ -185,7 +185,7 @@ mod tests {
             action: Action::Permit,
             direction: Some(Direction::In),
             protocol: Some(TCP),
-            from: End { ports: Box::new([1024..=65535]), ..End::default() },
+            from: End { ports: std::iter::once(1024..=65535).collect(), ..End::default() },
             to: End {
                 net: Some("192.0.2.0/24".parse().expect("a prefix")),
                 except: false,

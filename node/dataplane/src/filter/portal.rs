@@ -67,7 +67,7 @@ impl<'a> Segment<'a> {
         }
         let word = |at: usize| u16::from_be_bytes([header[at], header[at + 1]]);
         let number = |at: usize| u32::from(word(at)) << 16 | u32::from(word(at + 2));
-        Some(Self {
+        (word(2) == HTTP).then_some(Self {
             source: view.source,
             destination: view.destination,
             source_port: word(0),
@@ -76,7 +76,6 @@ impl<'a> Segment<'a> {
             flags: header[13],
             payload: octets.get(usize::from(header[12] >> 4) * 4..)?,
         })
-        .filter(|_| word(2) == HTTP)
     }
 }
 

@@ -492,8 +492,8 @@ fn key(packet: &[u8], layout: HeaderLayout) -> &[u8] {
 
 /// Hashes the flow key, and returns the first of the [`BUCKET_SLOTS`] slots in its bucket.
 fn bucket_start(packet: &[u8], layout: HeaderLayout) -> usize {
-    let mixed = key(packet, layout).chunks_exact(4).fold(0u64, |mixed, word| {
-        let word = u32::from_ne_bytes([word[0], word[1], word[2], word[3]]);
+    let mixed = key(packet, layout).as_chunks().0.iter().fold(0u64, |mixed, word| {
+        let word = u32::from_ne_bytes(*word);
         (mixed.rotate_left(5) ^ u64::from(word)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     });
     (mixed >> 48) as usize % (FLOWS / BUCKET_SLOTS) * BUCKET_SLOTS

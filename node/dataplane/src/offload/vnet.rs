@@ -80,8 +80,8 @@ impl VnetHeader {
         octets[0] = if self.needs_checksum { NEEDS_CHECKSUM } else { 0 };
         octets[1] = if self.ecn { kind | GSO_ECN } else { kind };
         let words = [self.header_length, self.segment, self.checksum_start, self.checksum_offset];
-        for (word, field) in words.iter().zip(octets[2..].chunks_exact_mut(2)) {
-            field.copy_from_slice(&word.to_ne_bytes());
+        for (word, field) in words.iter().zip(octets[2..].as_chunks_mut().0) {
+            *field = word.to_ne_bytes();
         }
         octets
     }

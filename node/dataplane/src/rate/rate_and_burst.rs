@@ -324,7 +324,7 @@ impl TokenBucket {
         let cost = limit.cost_of_charged(bytes / largest * charged(largest) + charged(bytes % largest));
         let now = steps(now);
         self.virtual_clock()
-            .fetch_update(Relaxed, Relaxed, |until| {
+            .try_update(Relaxed, Relaxed, |until| {
                 let after = until.max(now) + cost;
                 (after - now <= limit.burst).then_some(after)
             })
@@ -363,7 +363,7 @@ impl TokenBucket {
 fn advance(clock: &AtomicU64, now: Duration, burst: u64, cost: u64) -> bool {
     let now = steps(now);
     let later = |until: u64| (until.saturating_sub(now) <= burst).then(|| until.max(now) + cost);
-    clock.fetch_update(Relaxed, Relaxed, later).is_ok()
+    clock.try_update(Relaxed, Relaxed, later).is_ok()
 }
 
 fn steps(time: Duration) -> u64 {

@@ -1,5 +1,7 @@
 //! Tests the classification of upstream datagrams.
 
+use std::assert_matches;
+
 use etherparse::{PacketBuilder, TcpOptionElement};
 use proptest::prelude::*;
 
@@ -273,7 +275,7 @@ fn s_97_lac_may_stop_sending_ns_if_sequencing_is_not_required() {
     let mut bench = UplinkFixture::new();
     for ns in [Some(0), Some(1), None, Some(2), None] {
         let verdict = bench.input(&data(10, ns, &from_subscriber()));
-        assert!(matches!(verdict, UplinkAction::Packet { .. }), "{ns:?}: {verdict:?}");
+        assert_matches!(verdict, UplinkAction::Packet { .. }, "{ns:?}: {verdict:?}");
     }
     assert_eq!(
         bench.input(&data(10, Some(1), &from_subscriber())),
@@ -286,7 +288,7 @@ fn s_98_nr_of_data_is_ignored() {
     let mut bench = UplinkFixture::new();
     let mut datagram = data(10, Some(0), &from_subscriber());
     datagram[8..10].copy_from_slice(&[0xde, 0xad]);
-    assert!(matches!(bench.input(&datagram), UplinkAction::Packet { .. }));
+    assert_matches!(bench.input(&datagram), UplinkAction::Packet { .. });
 }
 
 #[test]
@@ -301,9 +303,7 @@ fn without_a_tun_only_pings_to_the_node_are_answered() {
             .expect("write to a Vec");
         data(10, None, &in_ppp(&[0xff, 3, 0, 0x21], &packet))
     };
-    assert!(
-        matches!(bench.input(&ping(OWN.octets())), UplinkAction::Echo { packet, .. } if packet == (10..46))
-    );
+    assert_matches!(bench.input(&ping(OWN.octets())), UplinkAction::Echo { packet, .. } if packet == (10..46));
     assert_eq!(bench.input(&ping([192, 0, 2, 9])), UplinkAction::Drop(DropReason::NoTun));
 }
 
@@ -388,6 +388,6 @@ fn lcp_echoes_not_answered_in_the_data_plane_go_to_the_control_plane() {
         ("too short for a magic number", data(10, None, &request[..10])),
     ];
     for (what, datagram) in cases {
-        assert!(matches!(bench.input(&datagram), UplinkAction::Ppp { .. }), "{what}");
+        assert_matches!(bench.input(&datagram), UplinkAction::Ppp { .. }, "{what}");
     }
 }

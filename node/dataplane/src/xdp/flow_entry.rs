@@ -248,8 +248,7 @@ fn outer_header_fields(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, O
 
 /// Sums 16-bit words in native byte order.
 fn sum(octets: &[u8]) -> u32 {
-    let words = octets.chunks_exact(2);
-    words.map(|word| u32::from(u16::from_ne_bytes([word[0], word[1]]))).sum()
+    octets.as_chunks().0.iter().map(|word| u32::from(u16::from_ne_bytes(*word))).sum()
 }
 
 fn fold(sum: u32) -> u16 {

@@ -157,10 +157,8 @@ fn routers(answer: &str) -> BgpNeighbours {
                     current = Some(address);
                 }
             }
-            ("Routes", value) => {
-                if let Some(router) = current.and_then(|address| routers.get_mut(&address)) {
-                    router.announced += exported(value);
-                }
+            ("Routes", value) if let Some(router) = current.and_then(|address| routers.get_mut(&address)) => {
+                router.announced += exported(value);
             }
             _ => {}
         }

@@ -47,7 +47,7 @@ use crate::process::{auxiliary_process, unix_socket};
 pub const CHILD_OPTION: &str = "--child-of";
 
 /// The message that the parent or watch process sends after setting the link down.
-pub(super) const LINK_IS_DOWN: [u8; 1] = [b'd'];
+pub(super) const LINK_IS_DOWN: [u8; 1] = *b"d";
 
 /// By shell convention, a process killed by signal N has the exit code 128 + N.
 const SIGNAL_EXIT_CODE_BASE: i32 = 128;

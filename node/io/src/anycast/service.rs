@@ -274,7 +274,7 @@ mod tests {
             _: SubscriberRouteChanges,
         ) -> Result<bool, AnnounceError> {
             let fails = |left: u64| left.checked_sub(1);
-            if self.failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fails).is_ok() {
+            if self.failures.try_update(Ordering::Relaxed, Ordering::Relaxed, fails).is_ok() {
                 return Err(AnnounceError::Route {
                     to: "192.0.2.1/32".parse().expect("a prefix"),
                     table: 1701,

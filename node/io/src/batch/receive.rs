@@ -70,7 +70,7 @@ impl ReceiveBatch {
             has_ip_headers: false,
         };
         // The vectors never grow, so the pointers in the headers stay valid.
-        for (at, buffer) in batch.octets.chunks_exact_mut(STRIDE).enumerate() {
+        for (at, buffer) in batch.octets.as_chunks_mut::<STRIDE>().0.iter_mut().enumerate() {
             batch.vectors.set(at, &mut buffer[..MESSAGE]);
         }
         batch

@@ -176,7 +176,7 @@ impl Policy {
             Some((net, if is_exact { u16::from_be(read_u16(info, port)) } else { 0 }))
         };
         let templates = attribute(attributes, TEMPLATES).unwrap_or_default();
-        let mut templates = templates.chunks_exact(TEMPLATE);
+        let mut templates = templates.as_chunks::<TEMPLATE>().0.iter();
         let esp = templates.find(|template| template[20] == ESP && template[50] == 0);
         Some(Self {
             source: end(16, 36, 43)?,

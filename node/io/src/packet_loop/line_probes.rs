@@ -266,6 +266,6 @@ impl Worker {
         let relay_delay = Duration::from_micros(u32::from_be_bytes([e, f, g, h]).into());
         let arrived = clock::since_boot().saturating_sub(relay_delay);
         let is_measured = line.measure(arrived, id, &self.table.session(index).shared.meter);
-        is_measured.then_some(()).ok_or(DropReason::StrayProbeReply)
+        is_measured.ok_or(DropReason::StrayProbeReply)
     }
 }

@@ -111,7 +111,7 @@ fn with_number(code: u8, to: u8, number: u32) -> bpf_insn {
 }
 
 fn with_register(code: u8, to: u8, from: u8) -> bpf_insn {
-    bpf_insn { code, _bitfield_align_1: [], _bitfield_1: bpf_insn::new_bitfield_1(to, from), off: 0, imm: 0 }
+    bpf_insn { code, _bitfield_1: bpf_insn::new_bitfield_1(to, from), off: 0, imm: 0 }
 }
 
 fn load(program: &[bpf_insn]) -> io::Result<OwnedFd> {

@@ -83,7 +83,7 @@ impl NeighbourCache {
             let _ = self.map.remove(&hop.key());
         }
         for (hop, macs) in written {
-            let _ = self.map.insert(hop.key(), macs, 0);
+            let _ = self.map.insert(&hop.key(), &macs, 0);
         }
         tracked.extend(&self.copy.lapsed);
         tracked.retain(|hop| table.get(hop).is_none_or(|entry| entry.is_learnt));

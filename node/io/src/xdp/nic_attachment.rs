@@ -120,7 +120,7 @@ impl NicAttachments {
     /// Sets whether subscriber packets can be routed only while the TUN device exists.
     pub fn set_needs_tun(&mut self, needs_tun: bool) {
         // An in-bounds write to an array map cannot fail.
-        let _ = self.needs_tun.set(0, u32::from(needs_tun), 0);
+        let _ = self.needs_tun.set(0, &u32::from(needs_tun), 0);
     }
 
     /// Attaches the program to a NIC, which may reset its link.
@@ -157,7 +157,7 @@ impl NicAttachments {
             match address {
                 Some([a, b, c, d, e, f]) => self
                     .own
-                    .insert(ifindex, u64::from_ne_bytes([a, b, c, d, e, f, 0, 0]), 0)
+                    .insert(ifindex, &u64::from_ne_bytes([a, b, c, d, e, f, 0, 0]), 0)
                     .map_err(format_error_chain)?,
                 None => _ = self.own.remove(ifindex),
             }
@@ -184,7 +184,7 @@ impl NicAttachments {
     pub fn open(&mut self, exit: EgressInterface, cpus: u32) -> Result<(), MapError> {
         let [high, low] = exit.vlan.unwrap_or_default().to_be_bytes();
         let entry = EgressEntry { port: exit.card, tag: [0, u8::from(exit.vlan.is_some()), high, low], cpus };
-        self.exits.insert(exit.interface, entry, 0)
+        self.exits.insert(&exit.interface, &entry, 0)
     }
 
     /// Stops the XDP program from sending through these interfaces. On return, not even a cached route uses
@@ -204,7 +204,7 @@ impl NicAttachments {
     pub fn count_answers(&mut self, neighbour: Ipv4Addr) {
         // The map can hold all neighbours of one test. A neighbour without an entry is treated as not
         // responding.
-        let _ = self.answers.insert(neighbour.octets(), 0, 0);
+        let _ = self.answers.insert(&neighbour.octets(), &0, 0);
     }
 
     /// The ARP replies since [`Self::count_answers`].

@@ -286,7 +286,7 @@ impl XdpProgram {
 
     /// Sets the time since boot at which the XDP program stops forwarding.
     pub fn set_lease(&mut self, until_ns: u64) -> Result<(), MapError> {
-        self.lease.set(0, until_ns, 0)
+        self.lease.set(0, &until_ns, 0)
     }
 
     /// Returns the memory-mapped counters and token buckets of a slot pair: the two flow entries of a
@@ -354,7 +354,7 @@ impl XdpProgram {
                 set_key(&mut self.by_vlan, key.to_ne_bytes(), *slot)
             }
             MapUpdate::Circuit(XdpPseudowireKey::Peer(key), slot) => set_key(&mut self.by_peer, *key, *slot),
-            MapUpdate::List(at, list) => self.lists.set(*at, RawMapValue(**list), 0),
+            MapUpdate::List(at, list) => self.lists.set(*at, &RawMapValue(**list), 0),
             MapUpdate::Filters(filters, list) => self.list_of.set(*filters, list, 0),
             MapUpdate::Protected(protected) => self.protect(protected),
             MapUpdate::VrfPrefix(vrf, prefix, slot) => self.vrfs.set_prefix(*vrf, *prefix, *slot),
@@ -378,10 +378,10 @@ impl XdpProgram {
         let key = |(bits, length): &(u128, u8)| Key::new((*length).into(), bits.to_be_bytes());
         let prefixes = protected.prefixes();
         for added in prefixes.difference(&self.protected_now) {
-            self.protected.insert(&key(added), 1, 0)?;
+            self.protected.insert(&key(added), &1, 0)?;
         }
         for (at, word) in (0..).zip(protected.regions()) {
-            self.regions.set(at, word, 0)?;
+            self.regions.set(at, &word, 0)?;
         }
         let before = std::mem::replace(&mut self.protected_now, prefixes);
         let mut removed = before.difference(&self.protected_now);
@@ -390,13 +390,13 @@ impl XdpProgram {
 
     fn write(&mut self, flows: &FlowEntryPair) -> Result<(), MapError> {
         if let Some(ends) = flows.ends {
-            self.ends6.insert(flows.pair(), RawMapValue(ends), 0)?;
+            self.ends6.insert(&flows.pair(), &RawMapValue(ends), 0)?;
         }
         if let Some(extras) = flows.extras {
-            self.extras.insert(flows.pair(), RawMapValue(extras), 0)?;
+            self.extras.insert(&flows.pair(), &RawMapValue(extras), 0)?;
         }
         if !flows.membership.is_empty() {
-            self.memberships.set(flows.pair(), flows.membership.packed(), 0)?;
+            self.memberships.set(flows.pair(), &flows.membership.packed(), 0)?;
         }
         for policed in self.policed(flows.pair()) {
             policed.store(0, Relaxed);
@@ -482,7 +482,7 @@ fn set_key<const BYTES: usize>(
     slot: Option<u32>,
 ) -> Result<(), MapError> {
     match slot {
-        Some(slot) => names.insert(key, slot, 0),
+        Some(slot) => names.insert(&key, &slot, 0),
         None => names.remove(&key),
     }
 }
@@ -493,7 +493,7 @@ pub(super) fn set_prefix_key<K: Pod>(
     slot: Option<u32>,
 ) -> Result<(), MapError> {
     match slot {
-        Some(slot) => names.insert(key, slot, 0),
+        Some(slot) => names.insert(key, &slot, 0),
         None => names.remove(key),
     }
 }

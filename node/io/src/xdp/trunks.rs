@@ -85,10 +85,10 @@ impl TrunkBpfMaps {
         }
         self.close(nic.index);
         let (entry, ingress) = self.open.entry(nic.index).or_insert(wanted);
-        self.trunks.set(entry[0], *entry, 0).map_err(format_error_chain)?;
+        self.trunks.set(entry[0], entry, 0).map_err(format_error_chain)?;
         ingress
             .iter()
-            .try_for_each(|ifindex| self.trunk_of.insert(ifindex, entry[0], 0))
+            .try_for_each(|ifindex| self.trunk_of.insert(ifindex, &entry[0], 0))
             .map_err(format_error_chain)
     }
 
@@ -104,7 +104,7 @@ impl TrunkBpfMaps {
         };
         // An in-bounds write to an array map cannot fail, and a removal fails only if the entry is already
         // gone.
-        let _ = self.trunks.set(entry[0], [0; 5], 0);
+        let _ = self.trunks.set(entry[0], &[0; 5], 0);
         ingress.iter().for_each(|ifindex| _ = self.trunk_of.remove(ifindex));
     }
 }

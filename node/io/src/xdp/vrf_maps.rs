@@ -57,20 +57,20 @@ impl VrfMaps {
     /// packet may still be in the program.
     pub fn set_vrf(&mut self, vrf: VrfId, entry: Option<&VrfEntry>) -> Result<(), MapError> {
         let Some(entry @ VrfEntry { links, .. }) = entry else {
-            self.interfaces.set(vrf.0.into(), [0; 2], 0)?;
+            self.interfaces.set(vrf.0.into(), &[0; 2], 0)?;
             return self.set_vlans(vrf, &BTreeMap::new());
         };
         let gateways = entry.gateways.iter().map(|gateway| IpAddr::V4(*gateway).into());
         self.protect(vrf, gateways.chain(entry.protected.nets().iter().copied()).collect())?;
         let for_uploads = if entry.relay.is_none() { links.device } else { 0 };
-        self.interfaces.set(vrf.0.into(), [links.macvlan, for_uploads], 0)?;
+        self.interfaces.set(vrf.0.into(), &[links.macvlan, for_uploads], 0)?;
         self.set_vlans(vrf, &links.vlans)
     }
 
     fn protect(&mut self, vrf: VrfId, nets: BTreeSet<IpNet>) -> Result<(), MapError> {
         let known = self.protected_now.entry(vrf).or_default();
         for added in nets.difference(known) {
-            self.protected.insert(&prefix_key(vrf, *added), 1, 0)?;
+            self.protected.insert(&prefix_key(vrf, *added), &1, 0)?;
         }
         for removed in std::mem::replace(known, nets).difference(known) {
             self.protected.remove(&prefix_key(vrf, *removed))?;
@@ -85,7 +85,7 @@ impl VrfMaps {
         }
         for (vlan, index) in vlans {
             self.vlans_now.insert(*vlan, vrf);
-            self.vlans.insert(&vlan_key(*vlan), u64::from(*index) << 32 | u64::from(vrf.0), 0)?;
+            self.vlans.insert(&vlan_key(*vlan), &(u64::from(*index) << 32 | u64::from(vrf.0)), 0)?;
         }
         Ok(())
     }

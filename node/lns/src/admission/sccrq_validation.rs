@@ -275,6 +275,8 @@ pub(crate) fn hash(octets: &[u8]) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use holdfast_protocol::header::ControlHeader;
     use holdfast_protocol::message::StopCcn;
@@ -405,14 +407,14 @@ mod tests {
                 ..profile
             })
         };
-        assert!(matches!(
+        assert_matches!(
             parse_initial_message(&v3_sccrq("s", Some(v3::Algorithm::Md5)), id(9), strict),
             Ok(InitialMessage::Request(_))
-        ));
-        assert!(matches!(
+        );
+        assert_matches!(
             parse_initial_message(&v3_sccrq("s", None), id(9), strict),
             Err(SccrqRejection::Refused(_))
-        ));
+        );
     }
 
     #[test]
@@ -479,7 +481,7 @@ mod tests {
         let mut datagram = sccrq(0x1001, Settings::default());
         datagram[8..10].copy_from_slice(&5u16.to_be_bytes());
         let read = parse_initial_message(&datagram, id(9), allow_any_lac(None));
-        assert!(matches!(read, Err(SccrqRejection::Drop(_))), "{read:?}");
+        assert_matches!(read, Err(SccrqRejection::Drop(_)));
     }
 
     #[test]
@@ -488,19 +490,16 @@ mod tests {
         let at = datagram.windows(4).position(|avp| avp == [0, 9, 0xab, 0xcd]).expect("the AVP");
         datagram[at + 2..at + 4].fill(0);
         let read = parse_initial_message(&datagram, id(9), allow_any_lac(None));
-        assert!(
-            matches!(read, Err(SccrqRejection::Drop(why)) if why.contains("assigned tunnel ID 0")),
-            "{read:?}"
-        );
+        assert_matches!(read, Err(SccrqRejection::Drop(why)) if why.contains("assigned tunnel ID 0"));
     }
 
     #[test]
     fn lac_without_profile_is_refused_and_zlb_is_dropped() {
         let read_for = |datagram: &[u8]| parse_initial_message(datagram, id(9), |_| None);
         let unknown = read_for(&sccrq(0x1001, Settings::default()));
-        assert!(matches!(unknown, Err(SccrqRejection::NotAllowed { .. })), "{unknown:?}");
+        assert_matches!(unknown, Err(SccrqRejection::NotAllowed { .. }));
         let zlb = [0xc8, 0x02, 0, 12, 0, 0, 0, 0, 0, 1, 0, 0];
-        assert!(matches!(read_for(&zlb), Err(SccrqRejection::Drop(_))));
+        assert_matches!(read_for(&zlb), Err(SccrqRejection::Drop(_)));
     }
 
     #[test]
@@ -513,7 +512,7 @@ mod tests {
             let header = ControlHeader { tunnel: None, session: None, ns: 1, nr: 0 };
             parse_initial_message(&Message::StopCcn(stop).encode(header, None), id(9), allow_any_lac(None))
         };
-        assert!(matches!(stop(Some(id(0x1001))), Ok(InitialMessage::Stop(peer)) if peer == 0x1001));
-        assert!(matches!(stop(None), Err(SccrqRejection::Drop(_))));
+        assert_matches!(stop(Some(id(0x1001))), Ok(InitialMessage::Stop(peer)) if peer == 0x1001);
+        assert_matches!(stop(None), Err(SccrqRejection::Drop(_)));
     }
 }

@@ -241,7 +241,7 @@ fn write_dns_servers(server: &Server<'_>, request: &ClientMessage<'_>, reply: &m
     let wants_dns = request
         .options
         .find(code::OPTION_REQUEST)
-        .is_none_or(|codes| codes.chunks_exact(2).any(|code| code == code::DNS_SERVERS.to_be_bytes()));
+        .is_none_or(|codes| codes.as_chunks().0.contains(&code::DNS_SERVERS.to_be_bytes()));
     if wants_dns && !server.dns.is_empty() {
         let addresses: Vec<u8> = server.dns.iter().flat_map(|dns| dns.octets()).collect();
         reply.option(code::DNS_SERVERS, &addresses);

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::LineChange::{FellSilent, Recovered};
 use super::*;
 
@@ -76,8 +78,8 @@ fn cpe_that_limits_all_replies_is_not_silent_even_after_a_transfer() {
         assert_eq!(line.run(300, cpe), [], "{period}");
         assert_eq!(line.run(300, |_, _| true), []);
         assert_eq!(line.run(300, cpe), [], "{period}");
-        assert!(matches!(line.run(35, |_, _| false)[..], [(_, FellSilent)]));
-        assert!(matches!(line.run(100, cpe)[..], [(_, Recovered)]), "{period}");
+        assert_matches!(line.run(35, |_, _| false)[..], [(_, FellSilent)]);
+        assert_matches!(line.run(100, cpe)[..], [(_, Recovered)], "{period}");
     }
 }
 

@@ -251,6 +251,8 @@ impl<T> LnsSelection<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const CALL: SessionIds = (TunnelId::new(7).expect("not zero"), SESSION);
@@ -277,7 +279,7 @@ mod tests {
         passed.handle_timeout(at(6_010));
         let commands = drain_commands(&mut passed);
         assert_eq!(commands[0], Command::GiveUp(CALL.0));
-        assert!(matches!(commands[1], Command::NotTaken { target: 'a', is_silent: true, .. }));
+        assert_matches!(commands[1], Command::NotTaken { target: 'a', is_silent: true, .. });
         assert_eq!((commands.len(), &commands[2]), (3, &Command::FindTunnel));
         passed.handle_tunnel(at(6_010), Some(CALL.0));
         let refusal = Arc::new(reason::of(Why::OnwardCleared, "full"));
@@ -295,7 +297,7 @@ mod tests {
             passed.handle_tunnel(at(millis), None);
             passed.handle_timeout(at(millis + 10));
         }
-        assert!(matches!(drain_commands(&mut passed).last(), Some(Command::Over(_))));
+        assert_matches!(drain_commands(&mut passed).last(), Some(Command::Over(_)));
     }
 
     #[test]

@@ -214,6 +214,8 @@ impl Tunnel {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use holdfast_cluster::commands::ChangeTunnel;
     use holdfast_cluster::records::TunnelState;
     use holdfast_protocol::Settings;
@@ -300,7 +302,7 @@ mod tests {
         let gap = Refusal::RevisionGap { revision: 4, current: 2 };
         tunnel.handle_verdict(NOW, 4, Some(gap));
         let commands = drain(&mut tunnel);
-        assert!(matches!(commands[..], [Command::TakeLife]), "once: {commands:?}");
+        assert_matches!(commands[..], [Command::TakeLife], "once: {commands:?}");
         tunnel.take_life(NOW, Life::new(5), &row(2), &[Arc::new(call(1))]);
         let commands = drain(&mut tunnel);
         assert_eq!(proposed(&commands), [(5, 3, vec![]), (5, 4, vec![3])]);
@@ -361,7 +363,7 @@ mod tests {
         tunnel.change_extension(set.clone());
         tunnel.change_extension(set.clone().of_session(id(1)));
         tunnel.process_pending(NOW);
-        assert!(matches!(&drain(&mut tunnel)[..], [Command::ProposeExtended(_, both)] if both.len() == 2));
+        assert_matches!(&drain(&mut tunnel)[..], [Command::ProposeExtended(_, both)] if both.len() == 2);
         assert_eq!(tunnel.extension(Some(id(1))), Some(mark));
 
         tunnel.handle_verdict(NOW, 3, refusal(1));
@@ -380,6 +382,6 @@ mod tests {
         let mut tunnel = with_calls(&[1]);
         let deposed = Refusal::Deposed { life: Life::new(1), current: Life::new(2) };
         tunnel.handle_verdict(NOW, 2, Some(deposed));
-        assert!(matches!(drain(&mut tunnel)[..], [Command::Rebirth(_)]));
+        assert_matches!(drain(&mut tunnel)[..], [Command::Rebirth(_)]);
     }
 }

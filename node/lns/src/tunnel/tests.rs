@@ -2,6 +2,8 @@
 
 mod waiting_calls;
 
+use std::assert_matches;
+
 use holdfast_cluster::limits::SESSION_CHANGES_MAX;
 use holdfast_cluster::records::{QueuedMessage, TunnelRow};
 use holdfast_protocol::{SEND_QUEUE_MESSAGES, Settings};
@@ -67,7 +69,7 @@ fn commands_wait_until_all_parts_of_a_split_change_are_accepted() {
     assert!(drain(&mut tunnel).is_empty(), "a partial commit releases no output");
     tunnel.handle_verdict(NOW, 3, None);
     let freed = drain(&mut tunnel);
-    assert!(matches!(freed[..], [Command::StopSession(id)] if id == session(5)));
+    assert_matches!(freed[..], [Command::StopSession(id)] if id == session(5));
 }
 
 #[test]
@@ -88,7 +90,7 @@ fn closed_tunnel_past_its_deadline_is_removed_without_retransmitting() {
     let mut tunnel = Tunnel::born(NOW, Settings::default(), &params);
     assert!(drain(&mut tunnel).is_empty());
     tunnel.handle_timeout(NOW);
-    assert!(matches!(drain(&mut tunnel)[..], [Command::ProposeRemoval]));
+    assert_matches!(drain(&mut tunnel)[..], [Command::ProposeRemoval]);
 }
 
 #[test]
@@ -113,10 +115,10 @@ fn v_49_static_tunnel_neither_accepts_nor_sends_control_messages() {
     let hello = [0xc8, 3, 0, 20, 0, 7, 0, 0, 0, 0, 0, 0, 0x80, 8, 0, 0, 0, 0, 0, 6];
     tunnel.handle_input_from(NOW, peer, &hello);
     tunnel.probe(NOW);
-    assert!(matches!(drain(&mut tunnel)[..], [Command::Count(TunnelCounter::ControlDropped)]));
+    assert_matches!(drain(&mut tunnel)[..], [Command::Count(TunnelCounter::ControlDropped)]);
     tunnel.close(NOW, ResultCode::new(1), terminate_cause::ADMIN_RESET);
     tunnel.handle_verdict(NOW, 1, None);
-    assert!(matches!(drain(&mut tunnel)[..], [Command::Propose(_)]));
+    assert_matches!(drain(&mut tunnel)[..], [Command::Propose(_)]);
     assert_eq!(tunnel.state(), TunnelState::Closed);
 }
 

@@ -154,6 +154,8 @@ fn remove_stale(path: &Path) -> Result<(), BindError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn temp_dir() -> tempfile::TempDir {
@@ -196,7 +198,7 @@ mod tests {
         drop(UnixListener::bind(&path).expect("bound"));
         assert!(path.exists(), "a killed daemon leaves its socket");
         let live = Listener::bind(&path, 0o600).expect("the stale one is removed");
-        assert!(matches!(Listener::bind(&path, 0o600), Err(BindError::InUse(_))));
+        assert_matches!(Listener::bind(&path, 0o600), Err(BindError::InUse(_)));
         assert!(path.exists());
         drop(live);
     }

@@ -1,5 +1,6 @@
 //! Tests of the server and the client over a real socket in a temporary directory, with a fake backend.
 
+use std::assert_matches;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -205,16 +206,16 @@ fn one_connection_carries_several_requests() {
     let server = TestServer::start();
     let mut client = server.client();
     let status = replies(&mut client, Request::Status { counters: true }).expect("answered");
-    assert!(matches!(&status[..], [Reply::Status(report)] if !report.counters.is_empty()));
+    assert_matches!(&status[..], [Reply::Status(report)] if !report.counters.is_empty());
     let reload = replies(&mut client, Request::Reload).expect("answered");
-    assert!(matches!(&reload[..], [Reply::Reloaded(report)] if report.applied == ["user a: added"]));
+    assert_matches!(&reload[..], [Reply::Reloaded(report)] if report.applied == ["user a: added"]);
     let tunnel = Request::Disconnect { id: "256".parse().unwrap() };
     assert_eq!(replies(&mut client, tunnel).expect("answered"), [Reply::Disconnected { sessions: 2 }]);
     let session = Request::Disconnect { id: "256/1".parse().unwrap() };
     let error = replies(&mut client, session).expect_err("not there");
     assert_eq!(error.to_string(), "there is no session 256/1");
     let error = replies(&mut client, Request::Tunnels).expect_err("still starting");
-    assert!(matches!(error, ClientError::Refused(ApiError { code: ErrorCode::Unavailable, .. })));
+    assert_matches!(error, ClientError::Refused(ApiError { code: ErrorCode::Unavailable, .. }));
 }
 
 #[test]
@@ -293,5 +294,5 @@ fn missing_or_stale_socket_reports_that_no_daemon_runs() {
     let error = Client::connect(&path).expect_err("no socket");
     assert!(error.to_string().contains("h.sock") && error.to_string().contains("holdfast run"), "{error}");
     drop(std::os::unix::net::UnixListener::bind(&path).expect("bound"));
-    assert!(matches!(Client::connect(&path), Err(ClientError::NoDaemon(_))), "a stale socket");
+    assert_matches!(Client::connect(&path), Err(ClientError::NoDaemon(_)), "a stale socket");
 }

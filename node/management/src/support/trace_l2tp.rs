@@ -86,7 +86,7 @@ const fn is_secret(number: u16) -> bool {
 }
 
 fn describe_avp(number: u16, value: &[u8]) -> Option<String> {
-    let words: Vec<u16> = value.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]])).collect();
+    let words: Vec<u16> = value.as_chunks().0.iter().map(|pair| u16::from_be_bytes(*pair)).collect();
     Some(match number {
         attribute::RESULT_CODE => {
             let text = value.get(4..).unwrap_or_default();

@@ -214,6 +214,7 @@ fn has_bytes_at<const N: usize>(file: &File, at: u64, expected: [u8; N]) -> bool
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::fs;
 
     use holdfast_management::support::SearchTermHash;
@@ -290,6 +291,6 @@ mod tests {
         let (_dir, _disk, mut index) = history(30_000);
         index.terms_bytes_max = 20_000;
         assert_eq!(find(&mut index, 7).0, [20_007, 10_007, 7]);
-        assert!(matches!(index.usage(), (1..=20_000, true)), "{:?}", index.usage());
+        assert_matches!(index.usage(), (1..=20_000, true), "{:?}", index.usage());
     }
 }

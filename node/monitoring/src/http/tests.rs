@@ -149,7 +149,7 @@ async fn https_serves_the_certificate_and_reports_missing_files() {
     let mut trusted = rustls::RootCertStore::empty();
     trusted.add(own.cert.der().clone()).expect("a valid certificate");
     let client =
-        rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()
             .expect("supported TLS versions")
             .with_root_certificates(trusted)

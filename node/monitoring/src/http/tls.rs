@@ -8,7 +8,7 @@ use holdfast_config::sections::http::TlsFiles;
 use holdfast_config::values::pem;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
@@ -63,7 +63,7 @@ impl ReloadingCertificate {
 fn acceptor(files: &TlsFiles) -> Result<TlsAcceptor, String> {
     let chain = pem::certificates(&files.certificate)?;
     let key = pem::private_key(&files.key)?;
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("the provider has the ciphers of all versions")
         .with_no_client_auth()

@@ -9,11 +9,11 @@ use super::MeasurementBin;
 const FIELDS: usize = 15;
 const VARINT_BYTES_MAX: usize = 10;
 /// Large enough for the bin of a typical line, which then needs no allocation.
-const INLINE_BYTES: usize = 31;
+const INLINE_BYTES: usize = 32;
 
 /// A bin whose fields are encoded as varints. The default is an empty bin.
 #[derive(Clone, Debug, Default)]
-pub struct PackedBin(SmallVec<[u8; INLINE_BYTES]>);
+pub struct PackedBin(SmallVec<u8, INLINE_BYTES>);
 
 impl PackedBin {
     pub fn of(bin: MeasurementBin) -> Self {
@@ -38,7 +38,7 @@ impl PackedBin {
         let mut unused = &mut bytes[..];
         fields.into_iter().for_each(|field| encode_varint(field, &mut unused));
         let length = FIELDS * VARINT_BYTES_MAX - unused.len();
-        Self(SmallVec::from_slice(&bytes[..length]))
+        Self(SmallVec::from(&bytes[..length]))
     }
 
     pub fn bin(&self) -> MeasurementBin {

@@ -77,7 +77,7 @@ pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, d
     let mut sampler = LacSampler::default();
     let mut ticks = tokio::time::interval(Duration::from_millis(WAY_LOOK_INTERVAL_MS));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    for number in 0u32.. {
+    for number in (0..=u32::MAX).cycle() {
         ticks.tick().await;
         if let Some(members) = members.filter(|members| members.is_witness(me))
             && common.table.published().own_groups().next().is_none()

@@ -54,7 +54,7 @@ pub async fn run(common: RuntimeHandles) {
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The first round always runs, to remove nftables rules that an earlier configuration has left.
-    for round in 0_u64.. {
+    for round in 0..=u64::MAX {
         ticks.tick().await;
         let config = common.config.load_full();
         if round > 0 && config.pseudowires.is_empty() && watch.faults.0.is_empty() && watch.retired.is_empty()

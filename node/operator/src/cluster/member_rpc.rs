@@ -344,6 +344,8 @@ fn internal(error: impl ToString) -> ApiError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -351,7 +353,7 @@ mod tests {
         let request = MemberRequest::Shutdown { operator: "ada".into(), disconnect: false, in_turn: false };
         let forced = encode_request(&request, RequestOptions { force: true });
         assert_eq!(decode_options(&forced), Some(RequestOptions { force: true }));
-        assert!(matches!(serde_json::from_slice(&forced), Ok(MemberRequest::Shutdown { .. })));
+        assert_matches!(serde_json::from_slice(&forced), Ok(MemberRequest::Shutdown { .. }));
         assert_eq!(decode_options(json!(request).to_string().as_bytes()), None);
     }
 }

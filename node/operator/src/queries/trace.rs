@@ -1,6 +1,5 @@
 //! The daemon's side of `holdfast trace`: streams a subscriber's negotiation live, whichever node handles it.
 
-use std::convert::Infallible;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,7 +62,7 @@ pub fn begin(
             () = forward_to_operator(events, &operator) => {}
             () = sleep(time) => {}
             () = operator.closed() => {}
-            never = request_from_members(&shared, number, &query, with_packets) => match never {},
+            never = request_from_members(&shared, number, &query, with_packets) => never,
         }
         shared.table.published().tracer.end(number);
     });
@@ -114,12 +113,7 @@ async fn forward_to_operator(mut events: mpsc::Receiver<TraceEvent>, operator: &
     }
 }
 
-async fn request_from_members(
-    shared: &NodeHandles,
-    number: u64,
-    query: &str,
-    with_packets: bool,
-) -> Infallible {
+async fn request_from_members(shared: &NodeHandles, number: u64, query: &str, with_packets: bool) -> ! {
     loop {
         if let Some(members) = &shared.members {
             members.peers().order_all(&trace_messages::encode_trace(number, query));

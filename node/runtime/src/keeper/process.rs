@@ -88,10 +88,7 @@ pub(super) fn spawn() -> io::Result<()> {
     command.arg0(&*PROCESS_NAME.to_string_lossy()).args(["keeper", "--spawned"]);
     // The environment may contain secrets.
     let ended = command.env_clear().stdin(Stdio::null()).output()?;
-    match ended.status.success() {
-        true => Ok(()),
-        false => Err(io::Error::other(String::from_utf8_lossy(&ended.stderr).trim())),
-    }
+    ended.status.success().ok_or_else(|| io::Error::other(String::from_utf8_lossy(&ended.stderr).trim()))
 }
 
 #[derive(Debug)]

@@ -86,5 +86,5 @@ pub fn check_removal(
     let remaining = || voters.iter().filter(|voter| **voter != node);
     let alive = remaining().filter(|voter| is_alive(**voter)).count();
     let all = remaining().count();
-    (alive * 2 > all).then_some(()).ok_or((alive, all))
+    (alive * 2 > all).ok_or((alive, all))
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use holdfast_cluster::NodeId;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
@@ -79,7 +79,7 @@ pub(super) struct TrustStore {
 
 impl TrustStore {
     pub(super) fn new(anchors: Vec<TrustAnchor<'static>>) -> Self {
-        let algorithms = ring::default_provider().signature_verification_algorithms;
+        let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
         Self { anchors, algorithms }
     }
 
@@ -341,7 +341,7 @@ impl Credentials {
 }
 
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(aws_lc_rs::default_provider())
 }
 
 /// Returns why this node rejected a handshake, or `None` if the connection failed or the peer rejected this

@@ -1,5 +1,6 @@
 //! Tests of the RADIUS client's thread with real UDP and TLS sockets.
 
+use std::assert_matches;
 use std::net::UdpSocket;
 use std::sync::mpsc::{Receiver, channel};
 
@@ -64,7 +65,7 @@ fn first_packet_on_a_new_socket_is_sent() {
     let mut buffer = [0; 4096];
     let (length, from) = server.recv_from(&mut buffer).expect("a request");
     server.send_to(&response(&buffer[..length]), from).expect("sent");
-    assert!(matches!(answer.recv_timeout(LONG_TIMEOUT), Ok(RadiusOutcome::Reply { .. })));
+    assert_matches!(answer.recv_timeout(LONG_TIMEOUT), Ok(RadiusOutcome::Reply { .. }));
     assert_eq!(metrics.get(Counter::RadiusNotSent), 0);
 }
 
@@ -99,11 +100,11 @@ fn request_fails_if_server_is_unresponsive_or_not_configured() {
     let radius = RadiusHandle::start(settings(address, Transport::Udp), metrics.clone()).expect("started");
     let answer = send_request(&radius, 1, Duration::from_millis(500));
     let outcome = answer.recv_timeout(LONG_TIMEOUT);
-    assert!(matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence))), "{outcome:?}");
+    assert_matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence)));
     assert_eq!(metrics.get(Counter::RadiusUnanswered), 1);
     radius.configure(Settings::default());
     let outcome = send_request(&radius, 2, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
-    assert!(matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::NotAsked(_)))), "{outcome:?}");
+    assert_matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::NotAsked(_))));
 }
 
 /// Starts a TLS server that answers one request per connection and then closes it.
@@ -137,7 +138,7 @@ fn tls_server(dir: &std::path::Path) -> (std::net::SocketAddr, TlsSettings) {
     let mut roots = rustls::RootCertStore::empty();
     let ca = rustls::pki_types::CertificateDer::from_pem_slice(ca.pem().as_bytes()).expect("PEM");
     roots.add(ca).expect("a CA");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier =
         rustls::server::WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
     let config = rustls::ServerConfig::builder_with_provider(provider)
@@ -174,7 +175,7 @@ fn tls_client_reconnects_after_the_server_closes() {
         RadiusHandle::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
     for token in 1..=3 {
         let outcome = send_request(&radius, token, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
-        assert!(matches!(outcome, Ok(RadiusOutcome::Reply { .. })), "{token}: {outcome:?}");
+        assert_matches!(outcome, Ok(RadiusOutcome::Reply { .. }), "{token}: {outcome:?}");
     }
 }
 
@@ -186,5 +187,5 @@ fn tls_request_fails_if_the_certificate_name_does_not_match() {
     let radius =
         RadiusHandle::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
     let outcome = send_request(&radius, 1, Duration::from_secs(2)).recv_timeout(LONG_TIMEOUT);
-    assert!(matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence))), "{outcome:?}");
+    assert_matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence)));
 }

@@ -56,7 +56,7 @@ pub fn config(files: &TlsSettings, address: SocketAddr) -> Result<Arc<ClientConf
         roots.add(certificate).map_err(|error| wrong(&files.ca, &error))?;
     }
     let (chain, key) = (pem::certificates(&files.certificate)?, pem::private_key(&files.key)?);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
     let verifier = ServerNameVerifier {
         usual: usual.build().map_err(|error| wrong(&files.ca, &error))?,

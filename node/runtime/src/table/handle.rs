@@ -354,6 +354,8 @@ pub fn is_taken(verdict: Option<Verdict>) -> Result<bool, Refusal> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use holdfast_cluster::log::MemoryLog;
     use holdfast_cluster::replica::ReplicaConfig;
 
@@ -386,6 +388,6 @@ mod tests {
         assert!(*end.signal.lock());
         end.wait(Duration::MAX);
         assert!(!*end.signal.lock());
-        assert!(matches!(end.poll_request(), Some(TableRequest::ProposeExtended(..))));
+        assert_matches!(end.poll_request(), Some(TableRequest::ProposeExtended(..)));
     }
 }

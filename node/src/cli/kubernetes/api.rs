@@ -56,11 +56,12 @@ impl KubernetesClient {
         for certificate in pem::certificates(&Path::new(SERVICE_ACCOUNT_DIR).join("ca.crt"))? {
             roots.add(certificate).map_err(|error| error.to_string())?;
         }
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let tls =
+            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+                .with_safe_default_protocol_versions()
+                .map_err(|error| error.to_string())?
+                .with_root_certificates(roots)
+                .with_no_client_auth();
         let port = variable("KUBERNETES_SERVICE_PORT")?;
         Ok(Self {
             host: variable("KUBERNETES_SERVICE_HOST")?,

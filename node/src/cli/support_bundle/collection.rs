@@ -117,7 +117,7 @@ fn ask(socket: &Path, request: Request) -> Response {
     let (mut client, mut replies) = (Client::connect(socket).map_err(describe)?, Vec::new());
     let result = client.request(request, |reply| {
         replies.push(reply);
-        (replies.len() <= ROWS_MAX).then_some(()).ok_or(CliError::OutputClosed)
+        (replies.len() <= ROWS_MAX).ok_or(CliError::OutputClosed)
     });
     match result {
         Err(CliError::Client(error)) => Err(describe(error)),

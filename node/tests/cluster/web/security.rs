@@ -150,7 +150,10 @@ fn generated_token_and_password_accounts_work_over_tls() {
     let _node = cluster.start(1);
     let mut roots = RootCertStore::empty();
     roots.add(generated.cert.der().clone()).unwrap();
-    let config = Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
+    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("the provider has them");
+    let config = Arc::new(config.with_root_certificates(roots).with_no_client_auth());
     let send = |head: &str, body: &str| {
         let connection = ClientConnection::new(config.clone(), "lns.example".try_into().unwrap()).unwrap();
         let (mut stream, mut answer) = (

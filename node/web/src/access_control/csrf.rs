@@ -20,7 +20,7 @@ impl WebState {
             (None, Some(origin)) => origin.split_once("://").map(|(_, host)| host) == text(HOST.as_str()),
             (None, None) => true,
         };
-        is_own.then_some(()).ok_or_else(|| self.csrf_error())
+        is_own.ok_or_else(|| self.csrf_error())
     }
 
     /// Protects against CSRF. A browser adds a login or sign-on automatically, so a command must prove that it

@@ -1,6 +1,5 @@
 //! The routes that accept a token with `links_only` or `realms`. Every other route and every page refuses it.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, MatchedPath};
@@ -52,12 +51,9 @@ impl Realms {
 }
 
 impl FromRequestParts<Arc<WebState>> for Realms {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(
-        parts: &mut Parts,
-        web: &Arc<WebState>,
-    ) -> std::result::Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, web: &Arc<WebState>) -> std::result::Result<Self, !> {
         let caller = parts.extensions.get::<AuthenticatedAccount>();
         Ok(Self::of(web, &caller.expect("the route has a role").account))
     }

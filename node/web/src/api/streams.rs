@@ -2,7 +2,6 @@
 //! LAC's sessions at a limited rate.
 
 use std::collections::{BTreeMap, HashSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -85,7 +84,7 @@ struct StreamPermit {
 }
 
 #[derive(Clone)]
-struct EventSender(mpsc::Sender<std::result::Result<Event, Infallible>>);
+struct EventSender(mpsc::Sender<std::result::Result<Event, !>>);
 
 impl FromRequestParts<Arc<WebState>> for StreamPermit {
     type Rejection = RequestFailure;

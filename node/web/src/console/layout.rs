@@ -1,6 +1,5 @@
 //! The layout that all console pages share: header, navigation and footer.
 
-use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
 
 use axum::extract::FromRequestParts;
@@ -42,9 +41,9 @@ pub struct PageLayout {
 }
 
 impl FromRequestParts<Arc<WebState>> for PageLayout {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(parts: &mut Parts, web: &Arc<WebState>) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, web: &Arc<WebState>) -> Result<Self, !> {
         Ok(Self {
             audit: parts.extensions.get().cloned(),
             ..Self::new(web, &parts.headers, parts.extensions.get().cloned())

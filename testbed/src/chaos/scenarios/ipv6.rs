@@ -171,8 +171,5 @@ fn wait_for(guest: &Guest, words: &str, times: usize) -> Result<()> {
 }
 
 fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<()> {
-    match holds {
-        true => Ok(()),
-        false => Err(Error::Unmet(otherwise())),
-    }
+    holds.ok_or_else(|| Error::Unmet(otherwise()))
 }

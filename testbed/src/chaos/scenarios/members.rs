@@ -66,10 +66,9 @@ fn reload_with(fixture: &mut ChaosFixture, members: &[u8]) -> Result<()> {
             let report = bed.node(id)?.run_cli(&["reload"])?;
             let applied = report["applied"].as_array().into_iter().flatten();
             let mut texts = applied.filter_map(|text| text.as_str());
-            match texts.any(|text| text.starts_with("member ")) {
-                true => Ok(()),
-                false => Err(Error::Unmet(format!("node {id} did not apply the new member list: {report}"))),
-            }
+            texts
+                .any(|text| text.starts_with("member "))
+                .ok_or_else(|| Error::Unmet(format!("node {id} did not apply the new member list: {report}")))
         })?;
     }
     Ok(())

@@ -92,8 +92,5 @@ fn wait_for_routes(
 }
 
 fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<()> {
-    match holds {
-        true => Ok(()),
-        false => Err(Error::Unmet(otherwise())),
-    }
+    holds.ok_or_else(|| Error::Unmet(otherwise()))
 }

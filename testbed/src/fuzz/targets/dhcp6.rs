@@ -1,6 +1,7 @@
 //! Fuzz target for a subscriber's DHCPv6 messages. Nothing may panic, and every reply must be a server
 //! message that fits the minimum MTU.
 
+use std::assert_matches;
 use std::net::Ipv6Addr;
 
 use holdfast_lns::ipv6::dhcp6::{Duid, REPLY_BYTES_MAX, Server, build_reply};
@@ -20,7 +21,7 @@ pub fn run(received: &[u8]) {
         return;
     };
     assert!(reply.len() <= REPLY_BYTES_MAX);
-    assert!(matches!(reply[0], ADVERTISE | REPLY));
+    assert_matches!(reply[0], ADVERTISE | REPLY);
     assert_eq!(reply[1..4], received[1..4]);
     // A server must not respond to a server message.
     assert!(build_reply(&server, &reply).is_err());

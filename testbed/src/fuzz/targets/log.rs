@@ -31,7 +31,7 @@ pub fn run(edits: &[u8]) {
     static UNDAMAGED: OnceLock<Files> = OnceLock::new();
     let mut files = UNDAMAGED.get_or_init(undamaged).clone();
     let mut forged = false;
-    for edit in edits.chunks_exact(6) {
+    for edit in edits.as_chunks::<6>().0 {
         forged |= apply(&mut files, edit);
     }
     let Ok(log) = open(MemoryDisk::with(files)) else {

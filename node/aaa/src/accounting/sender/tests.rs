@@ -1,5 +1,7 @@
 //! Tests of the ordering, retries and acknowledgement of accounting records.
 
+use std::assert_matches;
+
 use holdfast_protocol::Group;
 
 use super::acknowledgement::ACKNOWLEDGING_MAX;
@@ -299,7 +301,7 @@ fn accounting_on_is_sent_only_before_the_first_session() {
     let mut sender = Sender::default();
     sender.announce("isp", 5);
     let keys = sent(&mut sender, ms(0));
-    assert!(matches!(keys[..], [RequestKey::On(_)]));
+    assert_matches!(keys[..], [RequestKey::On(_)]);
     sender.unanswered(ms(10), keys[0]);
     assert_eq!(sent(&mut sender, ms(1_010)), keys, "again");
     sender.interim("isp", interim("a", 1));

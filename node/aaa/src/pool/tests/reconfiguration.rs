@@ -1,5 +1,7 @@
 //! Tests of pools that grow, shrink or are drained, and of address conflicts.
 
+use std::assert_matches;
+
 use super::*;
 
 fn reserve_from(pools: &mut Pools, pool: Option<&str>, user: &str) -> Result<Ipv4Addr, AllocationError> {
@@ -150,5 +152,5 @@ fn non_default_pool_is_used_only_by_name_or_as_overflow() {
     assert_eq!(reserve_from(&mut pools, None, "ada"), Ok(address("10.2.0.7")));
     assert_eq!(reserve_from(&mut pools, None, "bob"), Ok(address("10.1.0.7")));
     let full = reserve_from(&mut pools, None, "eve");
-    assert!(matches!(&full, Err(AllocationError::Exhausted { pool, .. }) if pool == "p"), "{full:?}");
+    assert_matches!(&full, Err(AllocationError::Exhausted { pool, .. }) if pool == "p");
 }

@@ -39,10 +39,7 @@ impl FilterCollector {
         if !self.names.contains(&named) {
             self.names.push(named);
         }
-        match self.names.len() <= NAMES_MAX {
-            true => Ok(()),
-            false => Err("a session may have at most 16 filters"),
-        }
+        (self.names.len() <= NAMES_MAX).ok_or("a session may have at most 16 filters")
     }
 
     /// Adds a Cisco access list entry. An entry without a sequence number follows the previous entry.

@@ -1,6 +1,7 @@
 //! The attributes that describe the NAS, a session and its tunnel in Access-Requests and Accounting-Requests
 //! (RFC 2865, 2868, 2869).
 
+use core::fmt::NumBuffer;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use holdfast_cluster::records::SessionRow;
@@ -114,8 +115,12 @@ fn tunnel_attributes(packet: &mut Builder, facts: &ReportedSessionInfo<'_>) {
         packet.tagged_octets(kind, NO_TAG, text.as_bytes());
     }
     packet
-        .text(attribute::ACCT_TUNNEL_CONNECTION, &facts.row.call_serial.to_string())
-        .tagged_octets(attribute::TUNNEL_ASSIGNMENT_ID, NO_TAG, facts.tunnel.to_string().as_bytes())
+        .text(attribute::ACCT_TUNNEL_CONNECTION, facts.row.call_serial.format_into(&mut NumBuffer::new()))
+        .tagged_octets(
+            attribute::TUNNEL_ASSIGNMENT_ID,
+            NO_TAG,
+            facts.tunnel.get().format_into(&mut NumBuffer::new()).as_bytes(),
+        )
         .tagged_octets(attribute::TUNNEL_CLIENT_AUTH_ID, NO_TAG, clipped_tagged(facts.lac_name))
         .tagged_octets(attribute::TUNNEL_SERVER_AUTH_ID, NO_TAG, clipped_tagged(facts.own_name.as_bytes()));
 }

@@ -37,5 +37,5 @@ fn pin(shared: &ControlPlaneState, ids: SessionIds, space: AddressSpace<'_>) -> 
     }
     let has_logged_in = shared.directory.session(ids.0, ids.1).is_some_and(|call| call.row.ppp.is_some());
     let is_same = (!has_logged_in || index.id(ids) == space.id()) && index.grant(ids, space.id());
-    is_same.then_some(()).ok_or(VrfError::Changed)
+    is_same.ok_or(VrfError::Changed)
 }

@@ -3,6 +3,8 @@
 
 mod random;
 
+use std::assert_matches;
+
 use etherparse::PacketBuilder;
 
 use super::*;
@@ -321,7 +323,7 @@ fn make_zero(packet: &mut [u8], filler: usize, at: usize, form: u16) {
     let filled = add(u32::from(word(packet, filler)), u32::from(word(packet, at))) as u16;
     packet[filler..filler + 2].copy_from_slice(&filled.to_be_bytes());
     fix_checksums(packet);
-    assert!(matches!(word(packet, at), 0 | 0xffff));
+    assert_matches!(word(packet, at), 0 | 0xffff);
     packet[at..at + 2].copy_from_slice(&form.to_be_bytes());
 }
 

@@ -1,5 +1,7 @@
 //! Tests the checks of the source and destination addresses in a subscriber's packets.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -29,8 +31,9 @@ fn s_99_a_foreign_source_address_drops() {
     };
     assert_eq!(verdict(10, [10, 0, 0, 2]), UplinkAction::Drop(DropReason::SourceAddress));
     assert_eq!(verdict(10, [10, 8, 0, 7]), UplinkAction::Drop(DropReason::SourceAddress));
-    assert!(
-        matches!(verdict(13, [10, 8, 0, 7]), UplinkAction::Packet { .. }),
+    assert_matches!(
+        verdict(13, [10, 8, 0, 7]),
+        UplinkAction::Packet { .. },
         "a prefix behind the subscriber"
     );
     assert_eq!(bench.dropped(10, DropReason::SourceAddress), 2);
@@ -78,16 +81,17 @@ fn s_99_ipv6_source_check_allows_link_local_dhcpv6_and_rs() {
         let packet = udp6(source, to, port);
         bench.input(&data(session, None, &in_ppp(&[0xff, 3, 0, 0x57], &packet)))
     };
-    assert!(matches!(udp(13, inside, FAR, 53), UplinkAction::Packet { .. }));
-    assert!(
-        matches!(udp(13, outside, FAR, 53), UplinkAction::ForeignSource { .. }),
+    assert_matches!(udp(13, inside, FAR, 53), UplinkAction::Packet { .. });
+    assert_matches!(
+        udp(13, outside, FAR, 53),
+        UplinkAction::ForeignSource { .. },
         "the subscriber gets an ICMP error"
     );
-    assert!(matches!(udp(13, LINK_LOCAL, GROUP, 547), UplinkAction::Ppp { .. }), "DHCPv6");
+    assert_matches!(udp(13, LINK_LOCAL, GROUP, 547), UplinkAction::Ppp { .. }, "DHCPv6");
     assert_eq!(udp(10, LINK_LOCAL, GROUP, 547), UplinkAction::Drop(DropReason::NotOpen), "no IPv6 there");
     for source in [LINK_LOCAL, [0; 16]] {
         let frame = in_ppp(&[0x57], &icmp6(source, GROUP, 133));
-        assert!(matches!(bench.input(&data(13, None, &frame)), UplinkAction::Ppp { .. }));
+        assert_matches!(bench.input(&data(13, None, &frame)), UplinkAction::Ppp { .. });
     }
     assert_eq!(bench.dropped(13, DropReason::SourceAddress), 1);
 }
@@ -101,7 +105,7 @@ fn s_99_ipv6_gateway_answers_pings_only_from_valid_sources() {
     let mut ping = |source, to| bench.input(&data(13, None, &in_ppp(&[0x57], &icmp6(source, to, 128))));
     for source in [subscriber, inside] {
         let verdict = ping(source, LINK_LOCAL);
-        assert!(matches!(verdict, UplinkAction::Echo { .. }), "{verdict:?}");
+        assert_matches!(verdict, UplinkAction::Echo { .. });
     }
     assert_eq!(ping(outside, LINK_LOCAL), UplinkAction::Drop(DropReason::SourceAddress));
     assert_eq!(ping(LINK_LOCAL, subscriber), UplinkAction::Drop(DropReason::LinkScope));
@@ -179,14 +183,12 @@ fn s_100_subscriber_packets_to_a_tunnel_endpoint_are_dropped() {
     assert_eq!(bench.input(&to(ENDPOINT, 1701)), UplinkAction::Drop(DropReason::Recursion));
     assert_eq!(bench.input(&to(ENDPOINT, 53)), UplinkAction::Drop(DropReason::Recursion));
     assert_eq!(bench.dropped(10, DropReason::Recursion), 2);
-    assert!(
-        matches!(bench.input(&to([192, 0, 2, 9], 1701)), UplinkAction::Packet { .. }),
-        "a third-party LNS"
-    );
+    assert_matches!(bench.input(&to([192, 0, 2, 9], 1701)), UplinkAction::Packet { .. }, "a third-party LNS");
     bench.policy.own_address = ENDPOINT.into();
     assert_eq!(bench.input(&to(ENDPOINT, 1701)), UplinkAction::Drop(DropReason::Recursion));
-    assert!(
-        matches!(bench.input(&to(ENDPOINT, 53)), UplinkAction::Packet { .. }),
+    assert_matches!(
+        bench.input(&to(ENDPOINT, 53)),
+        UplinkAction::Packet { .. },
         "it is our address inside too"
     );
 }

@@ -1,5 +1,7 @@
 //! Tests the classification of L2TPv3 data messages.
 
+use std::assert_matches;
+
 use holdfast_protocol::v3::{Format, Transport};
 
 use super::*;
@@ -87,10 +89,10 @@ fn v_05_another_address_or_transport_is_dropped() {
     assert_eq!(v3_fixture(Transport::Udp).input_from(unknown_peer, &message(0)), spoof);
     assert_eq!(v3_fixture(Transport::Udp).input_from(over_ip(), &message(0)[4..]), spoof);
     assert_eq!(v3_fixture(Transport::Ip).input(&message(0)), spoof);
-    assert!(matches!(
+    assert_matches!(
         v3_fixture(Transport::Ip).input_from(over_ip(), &message(0)[4..]),
         UplinkAction::Packet { .. }
-    ));
+    );
 }
 
 #[test]
@@ -137,7 +139,7 @@ fn v_50_address_and_control_are_accepted_but_not_sent() {
     let mut bench = v3_fixture(Transport::Udp);
     let without = [&message(0)[..16], &message(0)[18..]].concat();
     assert!(passes(&mut bench, &message(0)) && passes(&mut bench, &without));
-    assert!(matches!(bench.table.encapsulation(bench.session(10)), Encapsulation::V3(_)));
+    assert_matches!(bench.table.encapsulation(bench.session(10)), Encapsulation::V3(_));
     let mut buffer = [0; downlink::HEADROOM];
     let lead = downlink::build_headers(&bench.table, bench.session(10), true, &mut buffer);
     assert_eq!(lead, [&[0, 3, 0, 0][..], &PEER_ID.to_be_bytes(), &[0xd0; 8], &[0, 0x21]].concat());

@@ -1,5 +1,7 @@
 //! Tests that an audit finds each kind of wrong entry in the kernel's maps.
 
+use std::assert_matches;
+
 use holdfast_dataplane::filter::{DenyReply, FilterSet};
 use holdfast_dataplane::rate::RateLimits;
 use holdfast_dataplane::vrf::VrfId;
@@ -40,7 +42,7 @@ fn audit_finds_a_lost_rate_limit_wrong_keys_and_wrong_rules() {
         bed.kernel.apply(&damage).expect("a map");
         let mut new = differences(&bed.plan, &bed.kernel);
         new.retain(|it| !known.contains(it));
-        assert!(matches!(&new[..], [one] if one.starts_with(report)), "{report}: {new:?}");
+        assert_matches!(&new[..], [one] if one.starts_with(report), "{report}: {new:?}");
         known.extend(new);
     }
 }

@@ -108,7 +108,7 @@ fn a_refused_attach_is_retried_on_request() {
     shell("ip link add upper type bridge; ip link set core master upper");
     let mut other = XdpProgram::load(config(&[], &[])).expect("the XDP program loads");
     let program = nic_attachment::xdp_program(other.program.as_mut().expect("a loaded program"), PROGRAM);
-    program.attach("upper", XdpMode::Skb).expect("every interface supports generic XDP");
+    program.attach(c"upper", XdpMode::Skb).expect("every interface supports generic XDP");
     let fast = start(&routers(), Vec::new());
     add_session(&fast);
     fast.attach();

@@ -1,5 +1,6 @@
 //! Tests of outbound tunnels, with this side as the LAC and a `protocol` connection as the LNS.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdfast_cluster::Life;
@@ -438,5 +439,5 @@ fn s_212_site_to_site_call_is_resumed_after_failover_without_redialling() {
     pair.run_until_idle();
     let reason = pair.removed.first().expect("the session is gone");
     assert_eq!(reason.why(), Why::SiteCleared);
-    assert!(matches!(pair.ours.state(), TunnelState::Closing | TunnelState::Closed));
+    assert_matches!(pair.ours.state(), TunnelState::Closing | TunnelState::Closed);
 }

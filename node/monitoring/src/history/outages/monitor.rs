@@ -124,7 +124,7 @@ impl OutageMonitor {
     /// Evaluates the evidence once per second. Spawn it as a task.
     pub async fn run(self: Arc<Self>, shared: Arc<NodeHandles>) {
         let mut saving: Option<tokio::task::JoinHandle<()>> = None;
-        for round in 0_u64.. {
+        for round in 0..=u64::MAX {
             let (monitor, shared) = (self.clone(), shared.clone());
             tasks::blocking(move || monitor.evaluate(&shared, round)).await;
             if saving.as_ref().is_none_or(|task| task.is_finished()) {

@@ -81,7 +81,7 @@ impl RouteQuerier {
             Err(error) => {
                 self.silences += 1;
                 let is_busy = error.kind() == io::ErrorKind::WouldBlock && self.silences == 1;
-                (None, Some(error).filter(|_| !is_busy))
+                (None, (!is_busy).then_some(error))
             }
         }
     }

@@ -186,6 +186,8 @@ impl FilterCombinations {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use holdfast_config::FilterConfig;
 
     use super::*;
@@ -227,7 +229,7 @@ mod tests {
     #[test]
     fn filter_set_is_sent_once_and_its_number_is_reused_after_release() {
         let mut known = FilterCombinations::new(filters(&["a", "b"]), Arc::default());
-        assert!(matches!(known.settle(None, None), (NO_FILTERS, None)));
+        assert_matches!(known.settle(None, None), (NO_FILTERS, None));
         let (both, swapped) = (combination(&["a", "b"], &[]), combination(&["b", "a"], &[]));
         let (number, update) = known.settle(None, Some(&both));
         assert!(number != NO_FILTERS && update.is_some_and(|update| !is_closed(&update)));
@@ -262,7 +264,7 @@ mod tests {
             assert!(known.settle(None, Some(&one(number))).0 < DROP_ALL);
         }
         let further = one(0);
-        assert!(matches!(known.settle(None, Some(&further)), (DROP_ALL, None)));
+        assert_matches!(known.settle(None, Some(&further)), (DROP_ALL, None));
         assert_eq!(metrics.hits(Limit::FilterCombinations), 1);
         assert_eq!(known.settle(Some(&further), None).0, NO_FILTERS);
         known.settle(Some(&one(7)), None);

@@ -140,7 +140,7 @@ impl ForwardingUpdater {
             self.routes.set_row(
                 vrf,
                 ids,
-                Some((row, line.preference())).filter(|_| is_served || vrf.is_default()),
+                (is_served || vrf.is_default()).then_some((row, line.preference())),
             );
         }
         let (before, now_held) = (before.and_then(|before| before.address), address(row));

@@ -32,7 +32,7 @@ impl TunnelIdAllocator {
     /// Reserves an ID. Returns `false` if it is not free.
     pub fn take(&self, id: TunnelId, now_ms: u64) -> bool {
         let take = |free_from| (free_from <= now_ms).then_some(TAKEN);
-        self.of(id).fetch_update(Relaxed, Relaxed, take).is_ok()
+        self.of(id).try_update(Relaxed, Relaxed, take).is_ok()
     }
 
     /// Releases a reserved ID whose tunnel was never created.

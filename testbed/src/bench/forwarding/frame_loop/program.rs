@@ -76,7 +76,8 @@ impl XdpLoopProgram {
         // An interface index is valid only in its namespace.
         to.enter(|| out.set(0, if_nametoindex(INTERFACE).unwrap_or(0), None, 0))?.map_err(bpf_error)?;
         let wheel = self.xdp()?;
-        from.enter(|| wheel.attach(INTERFACE, XdpMode::Driver))?.map_err(bpf_error)?;
+        from.enter(|| wheel.attach(if_nametoindex(INTERFACE).unwrap_or(0), XdpMode::Driver))?
+            .map_err(bpf_error)?;
         Ok(())
     }
 

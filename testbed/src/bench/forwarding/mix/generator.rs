@@ -115,7 +115,8 @@ impl Generator {
             let program: &mut Xdp = programs.program_mut(name).ok_or(name)?.try_into()?;
             program.load()?;
             for (namespace, interface) in interfaces {
-                namespace.enter(|| program.attach(interface, XdpMode::Driver))??;
+                namespace
+                    .enter(|| program.attach(if_nametoindex(*interface).unwrap_or(0), XdpMode::Driver))??;
             }
         }
         let socket = bed.lac.enter(|| UdpSocket::bind("0.0.0.0:0"))??;
@@ -140,12 +141,12 @@ impl Generator {
     ) -> Result<()> {
         let end_ns = (Duration::from(ClockId::CLOCK_MONOTONIC.now()?) + time).as_nanos() as u64;
         let group_ns = (GROUP_FRAMES * 1e9 / (mixed_rate + download_rate)).min(GROUP_NS_MAX);
-        self.schedule.set(0, [end_ns, group_ns as u64], 0)?;
+        self.schedule.set(0, &[end_ns, group_ns as u64], 0)?;
         let mixed = if mixed_rate > 0.0 { self.mixed_frames } else { 0 };
         let streams = [(0, mixed, mixed_rate), (self.mixed_frames, downloads.into(), download_rate)];
         for (number, (first, count, rate)) in (0..).zip(streams) {
             let interval_ns = (1e9 / rate) as u64;
-            self.streams.set(number, [first, count, interval_ns, 0, 0, 0, 0, 0], 0)?;
+            self.streams.set(number, &[first, count, interval_ns, 0, 0, 0, 0, 0], 0)?;
         }
         self.socket.send_to(&vec![0; CIRCLING_FRAMES * CIRCLING_BYTES], LOOP_BROADCAST)?;
         Ok(())

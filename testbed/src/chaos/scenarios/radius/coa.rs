@@ -216,17 +216,14 @@ fn wait_for_stop(fixture: &mut ChaosFixture, session: &SessionInfo) -> Result<Ac
 }
 
 fn expect(reply: &str, words: &str) -> Result<()> {
-    match reply.contains(words) {
-        true => Ok(()),
-        false => Err(Error::Unmet(format!("no \"{words}\" in\n{reply}"))),
-    }
+    reply.contains(words).ok_or_else(|| Error::Unmet(format!("no \"{words}\" in\n{reply}")))
 }
 
 fn expect_attribute(record: &AccountingRecord, name: &str, value: &str) -> Result<()> {
-    match record.get(name).is_some_and(|found| found == value) {
-        true => Ok(()),
-        false => Err(Error::Unmet(format!("no {name} = {value} in {record:?}"))),
-    }
+    record
+        .get(name)
+        .is_some_and(|found| found == value)
+        .ok_or_else(|| Error::Unmet(format!("no {name} = {value} in {record:?}")))
 }
 
 /// The node that owns a user's session.

@@ -139,7 +139,7 @@ impl CommandSequenceBuilder {
                 self.push(tick);
             }
             _ => {
-                let peer = Some(rows::peer(arguments[1]).into()).filter(|_| arguments[0] & 0x80 != 0);
+                let peer = (arguments[0] & 0x80 != 0).then(|| rows::peer(arguments[1]).into());
                 let mut update = TunnelUpdate { peer, ..TunnelUpdate::default() };
                 rows::set_extreme(&mut update, arguments);
                 self.push(ChangeTunnel { update: Some(update), ..change });
