@@ -31,15 +31,8 @@ const FIRST_EXTENSIBLE_RECORD: &str = "TimersRow";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");
-    let sources = [
-        "records.proto",
-        "commands.proto",
-        "snapshot.proto",
-        "log.proto",
-        "probes.proto",
-        "datagrams.proto",
-        "peer.proto",
-    ];
+    let sources =
+        ["records.proto", "commands.proto", "snapshot.proto", "log.proto", "datagrams.proto", "peer.proto"];
     let mut dirs = vec![PathBuf::from("proto")];
     if env::var_os("CARGO_CFG_HOLDFAST_NEXT").is_some() {
         dirs.insert(0, next_records()?);

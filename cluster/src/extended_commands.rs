@@ -19,17 +19,6 @@ macro_rules! shared_commands {
             }
         }
 
-        impl ExtendedCommand {
-            /// Converts to the command type of table version 9. A newer command becomes one without a kind.
-            pub(crate) fn into_command(self) -> Command {
-                let kind = match self.kind {
-                    $(Some(extended_command::Kind::$name(inner)) => Some(command::Kind::$name(inner)),)*
-                    _ => None,
-                };
-                Command { kind }
-            }
-        }
-
         $(impl From<commands::$name> for Command {
             fn from(command: commands::$name) -> Self {
                 Self { kind: Some(command::Kind::$name(command)) }
@@ -102,15 +91,13 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::{Timers, datagrams, probes};
+    use crate::Timers;
 
     #[test]
     fn plain_and_extended_batches_encode_commands_identically() {
         let batch = CommandBatch { version: 1, origin: 2, boot: 3, sequence: 4, commands: one_of_each() };
         let extended = ExtendedBatch::from(batch.clone());
         assert_eq!(extended.encode_to_vec(), batch.encode_to_vec());
-        let back = extended.commands.into_iter().map(ExtendedCommand::into_command);
-        assert_eq!(back.collect::<Vec<_>>(), batch.commands);
     }
 
     #[test]
@@ -118,34 +105,6 @@ mod tests {
         let bytes = [0x62, 6, 0x10, 0xac, 2, 0x18, 0xc8, 1];
         let command = ExtendedCommand::from(Timers::default());
         assert_eq!(command.encode_to_vec(), bytes);
-        assert_eq!(ExtendedCommand::decode(&bytes[..]), Ok(command.clone()));
-        assert_eq!(Command::decode(&bytes[..]), Ok(command.into_command()));
-    }
-
-    #[test]
-    fn public_and_private_probe_types_have_the_same_encoding() {
-        macro_rules! encoded {
-            ($module:ident $(, $later:ident)*) => {{
-                let standing = Some($module::Standing {
-                    term: 1,
-                    leader: 2,
-                    applied: 3,
-                    incarnation: 4,
-                    wayless: true,
-                    way_in_doubt: true,
-                    full: true,
-                    horizon: 5,
-                    lacs: 2,
-                    core: 3,
-                    $($later: 0,)*
-                });
-                let (sequence, boot, lease_ms, other_support_ms) = (6, 7, 8, 9);
-                let probe = $module::Probe { sequence, boot, standing };
-                let ack = $module::ProbeAck { sequence, boot, standing, lease_ms, other_support_ms };
-                [$module::datagram::Body::Probe(probe), $module::datagram::Body::Ack(ack)]
-                    .map(|body| $module::Datagram { body: Some(body) }.encode_to_vec())
-            }};
-        }
-        assert_eq!(encoded!(probes), encoded!(datagrams, health, wanted_timeout_ms));
+        assert_eq!(ExtendedCommand::decode(&bytes[..]), Ok(command));
     }
 }

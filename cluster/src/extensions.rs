@@ -156,7 +156,7 @@ impl Eq for MultiLine {}
 
 impl MultiLine {
     /// Whether both lines belong to the same customer.
-    pub fn is_same_customer(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_customer(&self, other: &Self) -> bool {
         (&self.group, self.is_named) == (&other.group, other.is_named)
     }
 

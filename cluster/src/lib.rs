@@ -50,32 +50,25 @@ pub mod commands {
 }
 
 /// The snapshot format of the table (proto/snapshot.proto).
-#[allow(clippy::all)]
+#[allow(clippy::all, unreachable_pub)]
 mod snapshot {
     include!(concat!(env!("OUT_DIR"), "/holdfast.snapshot.rs"));
 }
 
 /// The metadata records of log and snapshot files (proto/log.proto).
-#[allow(clippy::all)]
+#[allow(clippy::all, unreachable_pub)]
 mod log_records {
     include!(concat!(env!("OUT_DIR"), "/holdfast.log.rs"));
 }
 
-/// The failure detector's probes, with all fields (proto/datagrams.proto).
-#[allow(clippy::all)]
+/// The failure detector's probes (proto/datagrams.proto).
+#[allow(clippy::all, unreachable_pub)]
 mod datagrams {
     include!(concat!(env!("OUT_DIR"), "/holdfast.datagrams.rs"));
 }
 
-/// The failure detector's probes, with the fields of table version 9 (proto/probes.proto). Decoding skips
-/// later fields; [`liveness::Report`] reads a member's health.
-#[allow(clippy::all)]
-pub mod probes {
-    include!(concat!(env!("OUT_DIR"), "/holdfast.probes.rs"));
-}
-
 /// The messages between the members' replicas (proto/peer.proto).
-#[allow(clippy::all)]
+#[allow(clippy::all, unreachable_pub)]
 mod peer {
     include!(concat!(env!("OUT_DIR"), "/holdfast.peer.rs"));
 }

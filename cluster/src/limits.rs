@@ -19,7 +19,7 @@ pub const SHARED_NETWORKS_MAX: usize = 16_384;
 
 /// Tolerated clock skew between leaders, in seconds. A smaller gap between one leader's last tick and the
 /// next leader's first tick is not treated as time without a leader. Elections take less than this.
-pub const CLOCKS_DIFFER_S: u64 = 10;
+pub(crate) const CLOCKS_DIFFER_S: u64 = 10;
 
 /// The number of tunnel groups; the same as [`holdfast_protocol::Group::COUNT`].
 pub const GROUPS: usize = holdfast_protocol::Group::COUNT;
@@ -51,12 +51,12 @@ pub const SESSION_CHANGES_MAX: usize = 256;
 
 /// Maximum number of released addresses whose last use is stored. At the limit, the oldest entries are
 /// evicted. While all entries are still in hold-down, new addresses are refused.
-pub const RELEASES_MAX: usize = 1_048_576;
+pub(crate) const RELEASES_MAX: usize = 1_048_576;
 
 /// Maximum number of pending accounting records before table version 11; see [`outbox_max`]. At the limit,
 /// the subscriber line with the most pending records loses its oldest, and `Table::accounting_dropped` counts
 /// it.
-pub const OUTBOX_MAX: usize = 262_144;
+pub(crate) const OUTBOX_MAX: usize = 262_144;
 
 /// Returns the maximum number of pending accounting records for a table version. From version 11 on, the
 /// Stops of all sessions fit.
@@ -69,7 +69,7 @@ pub const MEMBERS_MAX: usize = 9;
 
 /// Maximum number of committed entries by which a member may lag and still become a voter, or receive the
 /// leadership from a witness. This allows for entries that arrive during the check.
-pub const MEMBER_LAG_MAX: u64 = 256;
+pub(crate) const MEMBER_LAG_MAX: u64 = 256;
 
 /// Interval between attempts of a witness (a member that only votes) to give away the leadership, in Raft
 /// ticks. The first attempt waits as long, because a new leader has failovers to decide.
@@ -77,7 +77,7 @@ pub const WITNESS_LEAD_TICKS: u32 = 100;
 
 /// Maximum number of control messages per tunnel that are held for the tunnel's next owner during a failover.
 /// Further ones are dropped.
-pub const HELD_PER_TUNNEL_MAX: usize = 8;
+pub(crate) const HELD_PER_TUNNEL_MAX: usize = 8;
 
 /// Maximum total number of held control messages. Further ones are dropped.
 pub const HELD_MAX: usize = 65_536;
@@ -87,4 +87,4 @@ pub const HELD_MS: u64 = 1_000;
 
 /// Maximum size of a message that a replica passes to its transport, in bytes. An append carries up to 256
 /// KiB of entries, or a single larger entry. A snapshot chunk carries up to 256 KiB plus one row.
-pub const PEER_MESSAGE_OCTETS_MAX: usize = 8 * 1024 * 1024;
+pub(crate) const PEER_MESSAGE_OCTETS_MAX: usize = 8 * 1024 * 1024;

@@ -31,11 +31,11 @@ use std::path::PathBuf;
 use raft::eraftpb::{ConfState, Entry, HardState};
 
 pub use data_dir_lock::LOCK_FILE;
-pub use disk::{Disk, DiskFile, SystemDisk};
+pub use disk::{Disk, DiskFile};
 pub use disk_log::{DiskLog, DiskLogOptions};
 pub use error::LogError;
 pub use memory::MemoryLog;
-pub use simulated::{SimulatedDisk, SimulatedLog};
+pub use simulated::SimulatedDisk;
 
 use crate::table::TableImage;
 

@@ -2,7 +2,7 @@
 //! order.
 //!
 //! ```text
-//!  propose --> Batcher --> Consensus --> log (fdatasync) --> Table::apply --> Output
+//!  propose --> queue --> Consensus --> log (fdatasync) --> Table::apply --> Output
 //!                             ^  |
 //!                        peers, by Transport
 //! ```
@@ -55,12 +55,15 @@ use prost::Message;
 use crate::extensions::Extensions;
 use crate::ids::NodeId;
 
-pub use batcher::{Batcher, ProposeError};
+pub use batcher::ProposeError;
 pub use cluster_generation::{Lineage, is_fresh};
-pub use consensus::{Committed, Consensus, Leadership, NoTransport, Transport};
+pub use consensus::{Committed, Consensus, Transport};
+pub(crate) use consensus::{Leadership, NoTransport};
 pub use linearizable_reads::PendingRead;
-pub use members::{MemberChange, Members, MembersError, Progress, TransferError};
-pub use recover::{CAUSE_KEYS_OUTDATED, Others, RecoverError, Survivor};
+pub(crate) use members::TransferError;
+pub use members::{MemberChange, Members, MembersError, Progress};
+pub(crate) use recover::RecoverError;
+pub use recover::{CAUSE_KEYS_OUTDATED, Others, Survivor};
 pub use repair::{Repair, RepairError};
 pub use table_version::VersionCeiling;
 

@@ -42,8 +42,9 @@ pub use apply_result::{AddressRefusal, Effect, Refusal, Verdict};
 pub use group_balancing::Shares;
 pub use rendezvous::winner as preferred_owner;
 pub use shared_networks::SharedNetworks;
-pub use snapshot_image::{ImageParts, TableImage};
-pub use snapshot_restore::{Restore, RestoreError};
+pub(crate) use snapshot_image::{ImageParts, TableImage};
+pub use snapshot_restore::Restore;
+pub(crate) use snapshot_restore::RestoreError;
 
 use crate::extensions::Extensions;
 use crate::failure_timeout_and_lease::Timers;
@@ -288,11 +289,6 @@ impl Table {
     pub fn released(&self) -> impl Iterator<Item = (IpAddr, u64, Arc<[u8]>)> + '_ {
         self.released_in_vrf(DEFAULT_VRF)
             .filter_map(|(prefix, left_ms, user)| Some((single_address(&prefix)?, left_ms, user)))
-    }
-
-    /// Like [`Self::released`], but for IPv6 prefixes.
-    pub fn released_prefixes(&self) -> impl Iterator<Item = (Prefix, u64, Arc<[u8]>)> + '_ {
-        self.released_in_vrf(DEFAULT_VRF).filter(|(prefix, ..)| single_address(prefix).is_none())
     }
 
     /// Erases the names of the last users of released addresses; see [`crate::replica::Replica::compact`].

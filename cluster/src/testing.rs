@@ -26,7 +26,7 @@ pub(crate) struct TableFixture {
 
 /// Returns the generation (fencing token) with which tunnels start after `epoch` ownership changes of their
 /// group, as the raw number that commands and rows use.
-pub fn first_life(epoch: u32) -> u64 {
+pub(crate) fn first_life(epoch: u32) -> u64 {
     Life::first_of(Epoch::new(epoch)).get()
 }
 

@@ -16,8 +16,8 @@ pub use route_monitor::{Found, Lookout};
 use std::collections::BTreeMap;
 
 use crate::datagrams::Standing;
+use crate::datagrams::WaySaid;
 use crate::ids::NodeId;
-use crate::probes::WaySaid;
 
 /// The reachability of one side (the LACs or the core) from a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

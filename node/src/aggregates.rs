@@ -12,15 +12,12 @@ use std::time::Duration;
 use holdfast_io::tasks;
 use holdfast_protocol::SessionIds;
 
-pub use self::control_thread::{ControlThread, start};
+pub(crate) use self::control_thread::ControlThread;
+pub(crate) use self::control_thread::start;
 use holdfast_config::Config;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::indexes::aggregate_membership::is_policed;
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
-
-// Names of earlier releases.
-#[doc(hidden)]
-pub use self::ControlThread as Thread;
 
 /// How often to check whether the configuration has been reloaded.
 const RELOAD_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -29,7 +26,7 @@ const RELOAD_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const REGROUP_BATCH_SIZE: usize = 500;
 
 /// After each reload, updates what the sessions' forwarding entries take from the configuration. Spawn it as a task.
-pub async fn regroup_after_reloads(common: RuntimeHandles) {
+pub(crate) async fn regroup_after_reloads(common: RuntimeHandles) {
     // The first iteration covers a reload that happened before this task started.
     let mut followed: Option<Arc<Config>> = None;
     loop {

@@ -26,27 +26,20 @@ use std::time::Duration;
 use holdfast_ppp::{AuthMethod, Login};
 use holdfast_protocol::Secret;
 
-pub use driver::dial;
-pub use failure::{FailureReason, TestCallFailure};
+pub(crate) use driver::dial;
+pub(crate) use failure::{FailureReason, TestCallFailure};
 pub use icmp::{EchoReply, echo_request, parse_echo_reply};
-pub use state_machine::{Output, TestCall};
-
-// Names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    CallOptions as Plan, CompletedStep as Done, ECHOES_PER_TARGET as ECHOES, StepOutcome as Achievement,
-};
-#[doc(hidden)]
-pub use self::{FailureReason as Reason, TestCall as Call, TestCallFailure as Failure, TestCallStep as Step};
+pub(crate) use state_machine::Output;
+pub(crate) use state_machine::TestCall;
 
 /// The maximum number of addresses that one call pings.
-pub const MAX_TARGETS: usize = 16;
+pub(crate) const MAX_TARGETS: usize = 16;
 /// The number of echo requests sent to each target.
-pub const ECHOES_PER_TARGET: u16 = 3;
+pub(crate) const ECHOES_PER_TARGET: u16 = 3;
 
 /// The parameters of a test call: identity, credentials and ping targets.
 #[derive(Clone, Debug)]
-pub struct CallOptions {
+pub(crate) struct CallOptions {
     /// The LAC's Host Name; not empty.
     pub host_name: Vec<u8>,
     /// The tunnel secret. If it is set, both sides must authenticate with it.
@@ -68,7 +61,7 @@ pub struct CallOptions {
 
 /// The steps of a call, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TestCallStep {
+pub(crate) enum TestCallStep {
     Tunnel,
     Session,
     /// LCP negotiation.
@@ -80,14 +73,14 @@ pub enum TestCallStep {
 
 /// A completed step and its duration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CompletedStep {
+pub(crate) struct CompletedStep {
     pub what: StepOutcome,
     pub took: Duration,
 }
 
 /// The result of a completed step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StepOutcome {
+pub(crate) enum StepOutcome {
     /// The tunnel is established. `lns` is the peer's Host Name, which can contain arbitrary bytes.
     Tunnel { lns: Vec<u8>, is_v3: bool },
     /// The session is established. The IDs are those that the LNS assigned and shows to its operator.

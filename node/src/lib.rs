@@ -3,8 +3,8 @@
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
-pub mod aggregates;
+mod aggregates;
 pub mod call;
 pub mod cli;
 mod rate_division;
-pub mod server;
+mod server;

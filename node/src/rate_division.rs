@@ -24,12 +24,12 @@ const PART_LIFETIME: Duration = Duration::from_secs(1);
 
 /// Handle of the thread. Dropping the handle stops the thread.
 #[derive(Debug)]
-pub struct DivisionThread {
+pub(crate) struct DivisionThread {
     _keep: mpsc::Sender<()>,
 }
 
 /// Starts the thread if the node is a member of a cluster.
-pub fn start(common: RuntimeHandles) -> Option<DivisionThread> {
+pub(crate) fn start(common: RuntimeHandles) -> Option<DivisionThread> {
     common.metrics.set_limit(Limit::BusyRates, MEASURED_MAX as u64);
     let members = common.members.clone()?;
     let reports = Arc::new(PeerReports { by_member: Mutex::default(), metrics: common.metrics.clone() });

@@ -24,8 +24,8 @@ mod start;
 mod startup_status;
 mod stop;
 
-pub use holdfast_operator::ConfigSource;
-pub use start::StartError;
+pub(crate) use holdfast_operator::ConfigSource;
+pub(crate) use start::StartError;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -54,7 +54,7 @@ const LOG_TARGET: &str = "holdfast::server";
 ///
 /// # Errors
 /// The node could not start. The message is meant for the operator.
-pub fn run(
+pub(crate) fn run(
     config: Config,
     source: ConfigSource,
     log: LogLevelHandle,

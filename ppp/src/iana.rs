@@ -40,9 +40,9 @@ pub mod code {
     pub const PROTOCOL_REJECT: u8 = 8;
     pub const ECHO_REQUEST: u8 = 9;
     pub const ECHO_REPLY: u8 = 10;
-    pub const DISCARD_REQUEST: u8 = 11;
-    pub const IDENTIFICATION: u8 = 12;
-    pub const TIME_REMAINING: u8 = 13;
+    pub(crate) const DISCARD_REQUEST: u8 = 11;
+    pub(crate) const IDENTIFICATION: u8 = 12;
+    pub(crate) const TIME_REMAINING: u8 = 13;
     /// Used only by CCP (RFC 1962 §2.1).
     pub const RESET_REQUEST: u8 = 14;
     /// Used only by CCP (RFC 1962 §2.1).
@@ -82,8 +82,8 @@ pub mod ipcp_option {
 }
 
 /// IPV6CP configuration options (RFC 5072 §4).
-pub mod ipv6cp_option {
-    pub const INTERFACE_IDENTIFIER: u8 = 1;
+pub(crate) mod ipv6cp_option {
+    pub(crate) const INTERFACE_IDENTIFIER: u8 = 1;
 }
 
 /// Codes of PAP (RFC 1334 §2.2).
@@ -108,7 +108,7 @@ pub mod chap_algorithm {
 }
 
 /// The supported values of L2TP's Proxy Authen Type AVP (RFC 2661 §4.4.5).
-pub mod proxy_authen_type {
-    pub const CHAP: u16 = 2;
-    pub const PAP: u16 = 3;
+pub(crate) mod proxy_authen_type {
+    pub(crate) const CHAP: u16 = 2;
+    pub(crate) const PAP: u16 = 3;
 }

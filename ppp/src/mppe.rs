@@ -73,7 +73,7 @@ impl Keys {
     }
 
     /// The client's keys for its MS-CHAPv2 Response. `None` if the password is not UTF-8.
-    pub fn of_client(response: &[u8; 49], password: &Secret) -> Option<Self> {
+    pub(crate) fn of_client(response: &[u8; 49], password: &Secret) -> Option<Self> {
         Self::derive(response, password, [TO_SERVER, TO_CLIENT])
     }
 

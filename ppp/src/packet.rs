@@ -18,11 +18,11 @@ pub const HEADER: usize = 4;
 
 /// Maximum length of a control packet, in octets. Control packets fit the default MRU (RFC 1661 §6.1), and
 /// the limit bounds how much peer data a link stores.
-pub const MAX_CONTROL: usize = 1500;
+pub(crate) const MAX_CONTROL: usize = 1500;
 
 /// Maximum number of options in one packet. It is more than any protocol defines, and bounds the memory
 /// allocated per packet.
-pub const MAX_OPTIONS: usize = 64;
+pub(crate) const MAX_OPTIONS: usize = 64;
 
 /// The reason why a packet is malformed. Such a packet is dropped without a reply.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub struct Packet<'a> {
 
 impl<'a> Packet<'a> {
     /// Parses a packet of a control protocol, which must not be longer than [`MAX_CONTROL`].
-    pub fn parse_control(octets: &'a [u8]) -> Result<Self, PacketError> {
+    pub(crate) fn parse_control(octets: &'a [u8]) -> Result<Self, PacketError> {
         let packet = Self::parse(octets)?;
         if packet.data.len() > MAX_CONTROL - HEADER {
             return Err(PacketError::Long { octets: HEADER + packet.data.len() });

@@ -17,8 +17,6 @@ pub(crate) const VERSION: u16 = 2;
 
 /// Octets of a control header, and of a ZLB (a control message without a body).
 pub const CONTROL_HEADER_LEN: usize = 12;
-/// Octets of the longest data header that is ever written, without offset padding.
-pub const MAX_DATA_HEADER_LEN: usize = 14;
 
 /// A malformed header. The datagram is discarded without a reply or a change of state (RFC 2661 §3.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

@@ -10,7 +10,7 @@ pub const VENDOR_IETF: u16 = 0;
 /// Vendor id of the access line attributes (RFC 5515), the ADSL Forum's enterprise number.
 pub const VENDOR_ADSL_FORUM: u16 = 3561;
 /// Vendor id under which PPP Disconnect Cause was sent before RFC 3145.
-pub const VENDOR_DISCONNECT_PRESTANDARD: u16 = 43;
+pub(crate) const VENDOR_DISCONNECT_PRESTANDARD: u16 = 43;
 
 /// The message type Connect-Speed-Update-Notification (RFC 5515 §4.1). It is not a [`MessageType`] variant,
 /// because adding one would break callers' exhaustive matches.
@@ -86,7 +86,7 @@ impl MessageType {
     }
 
     /// Whether a fault in such a message concerns one session only (RFC 2661 §4.1).
-    pub const fn is_session_message(self) -> bool {
+    pub(crate) const fn is_session_message(self) -> bool {
         match self {
             Self::Sccrq | Self::Sccrp | Self::Scccn | Self::StopCcn | Self::Hello => false,
             Self::Ocrq
@@ -106,50 +106,50 @@ impl MessageType {
 pub mod attribute {
     pub const MESSAGE_TYPE: u16 = 0;
     pub const RESULT_CODE: u16 = 1;
-    pub const PROTOCOL_VERSION: u16 = 2;
-    pub const FRAMING_CAPABILITIES: u16 = 3;
-    pub const BEARER_CAPABILITIES: u16 = 4;
+    pub(crate) const PROTOCOL_VERSION: u16 = 2;
+    pub(crate) const FRAMING_CAPABILITIES: u16 = 3;
+    pub(crate) const BEARER_CAPABILITIES: u16 = 4;
     pub const TIE_BREAKER: u16 = 5;
-    pub const FIRMWARE_REVISION: u16 = 6;
+    pub(crate) const FIRMWARE_REVISION: u16 = 6;
     pub const HOST_NAME: u16 = 7;
-    pub const VENDOR_NAME: u16 = 8;
+    pub(crate) const VENDOR_NAME: u16 = 8;
     pub const ASSIGNED_TUNNEL_ID: u16 = 9;
     pub const RECEIVE_WINDOW_SIZE: u16 = 10;
     pub const CHALLENGE: u16 = 11;
-    pub const Q931_CAUSE_CODE: u16 = 12;
+    pub(crate) const Q931_CAUSE_CODE: u16 = 12;
     pub const CHALLENGE_RESPONSE: u16 = 13;
     pub const ASSIGNED_SESSION_ID: u16 = 14;
-    pub const CALL_SERIAL_NUMBER: u16 = 15;
-    pub const MINIMUM_BPS: u16 = 16;
-    pub const MAXIMUM_BPS: u16 = 17;
-    pub const BEARER_TYPE: u16 = 18;
+    pub(crate) const CALL_SERIAL_NUMBER: u16 = 15;
+    pub(crate) const MINIMUM_BPS: u16 = 16;
+    pub(crate) const MAXIMUM_BPS: u16 = 17;
+    pub(crate) const BEARER_TYPE: u16 = 18;
     pub const FRAMING_TYPE: u16 = 19;
     pub const CALLED_NUMBER: u16 = 21;
     pub const CALLING_NUMBER: u16 = 22;
-    pub const SUB_ADDRESS: u16 = 23;
+    pub(crate) const SUB_ADDRESS: u16 = 23;
     pub const TX_CONNECT_SPEED: u16 = 24;
-    pub const PHYSICAL_CHANNEL_ID: u16 = 25;
-    pub const INITIAL_RECEIVED_CONFREQ: u16 = 26;
-    pub const LAST_SENT_CONFREQ: u16 = 27;
-    pub const LAST_RECEIVED_CONFREQ: u16 = 28;
-    pub const PROXY_AUTHEN_TYPE: u16 = 29;
+    pub(crate) const PHYSICAL_CHANNEL_ID: u16 = 25;
+    pub(crate) const INITIAL_RECEIVED_CONFREQ: u16 = 26;
+    pub(crate) const LAST_SENT_CONFREQ: u16 = 27;
+    pub(crate) const LAST_RECEIVED_CONFREQ: u16 = 28;
+    pub(crate) const PROXY_AUTHEN_TYPE: u16 = 29;
     pub const PROXY_AUTHEN_NAME: u16 = 30;
-    pub const PROXY_AUTHEN_CHALLENGE: u16 = 31;
-    pub const PROXY_AUTHEN_ID: u16 = 32;
+    pub(crate) const PROXY_AUTHEN_CHALLENGE: u16 = 31;
+    pub(crate) const PROXY_AUTHEN_ID: u16 = 32;
     pub const PROXY_AUTHEN_RESPONSE: u16 = 33;
-    pub const CALL_ERRORS: u16 = 34;
+    pub(crate) const CALL_ERRORS: u16 = 34;
     pub const ACCM: u16 = 35;
     pub const RANDOM_VECTOR: u16 = 36;
-    pub const PRIVATE_GROUP_ID: u16 = 37;
-    pub const RX_CONNECT_SPEED: u16 = 38;
-    pub const SEQUENCING_REQUIRED: u16 = 39;
+    pub(crate) const PRIVATE_GROUP_ID: u16 = 37;
+    pub(crate) const RX_CONNECT_SPEED: u16 = 38;
+    pub(crate) const SEQUENCING_REQUIRED: u16 = 39;
     pub const PPP_DISCONNECT_CAUSE: u16 = 46;
     /// RFC 5515 §6.1.
     pub const CONNECT_SPEED_UPDATE: u16 = 97;
     /// RFC 5515 §6.2.
-    pub const CONNECT_SPEED_UPDATE_ENABLE: u16 = 98;
+    pub(crate) const CONNECT_SPEED_UPDATE_ENABLE: u16 = 98;
     /// RFC 9601.
-    pub const ECN_CAPABILITY: u16 = 103;
+    pub(crate) const ECN_CAPABILITY: u16 = 103;
 }
 
 /// Result codes of StopCCN (RFC 2661 §4.4.2).
@@ -203,7 +203,6 @@ pub mod error_code {
 
 /// PPP disconnect cause codes (RFC 3145 §2.1).
 pub mod disconnect {
-    pub const NO_INFORMATION: u16 = 0;
     pub const ADMINISTRATIVE: u16 = 1;
     pub const RENEGOTIATION_DISABLED: u16 = 2;
     pub const NORMAL_TERMINATION: u16 = 3;
@@ -212,12 +211,7 @@ pub mod disconnect {
     pub const NO_LCP_SEEN: u16 = 6;
     pub const MAGIC_NUMBER_ERROR: u16 = 7;
     pub const ECHO_TIMEOUT: u16 = 8;
-    pub const ENDPOINT_DISCRIMINATOR: u16 = 9;
-    pub const MRRU_UNEXPECTED: u16 = 10;
-    pub const SHORT_SEQUENCE_UNEXPECTED: u16 = 11;
-    pub const CALLBACK_REFUSED: u16 = 12;
     pub const AUTHENTICATION_TIMEOUT: u16 = 13;
-    pub const NAME_UNEXPECTED: u16 = 14;
     pub const AUTHENTICATION_UNACCEPTABLE: u16 = 15;
     pub const AUTHENTICATION_FAILED: u16 = 16;
     pub const NCP_TIMEOUT: u16 = 17;
@@ -244,5 +238,4 @@ pub mod proxy_authen {
     pub const CHAP: u16 = 2;
     pub const PAP: u16 = 3;
     pub const NONE: u16 = 4;
-    pub const MS_CHAP_V1: u16 = 5;
 }

@@ -35,7 +35,8 @@ pub use icrq::Icrq;
 pub use outgoing::{Occn, Ocrp, Ocrq};
 pub use scccn::Scccn;
 pub use sccrp::Sccrp;
-pub use sccrq::{DEFAULT_RECEIVE_WINDOW, Sccrq};
+pub(crate) use sccrq::DEFAULT_RECEIVE_WINDOW;
+pub use sccrq::Sccrq;
 pub use stopccn::StopCcn;
 pub use wen_sli::{Sli, Wen};
 

@@ -4,12 +4,12 @@
 const HALF: u16 = 0x8000;
 
 /// How far `number` is ahead of `reference`, modulo 65536.
-pub fn distance(number: u16, reference: u16) -> u16 {
+pub(crate) fn distance(number: u16, reference: u16) -> u16 {
     number.wrapping_sub(reference)
 }
 
 /// Whether `number` lies in the 32768 values before `reference`.
-pub fn is_before(number: u16, reference: u16) -> bool {
+pub(crate) fn is_before(number: u16, reference: u16) -> bool {
     distance(number, reference) >= HALF
 }
 

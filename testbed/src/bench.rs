@@ -26,12 +26,12 @@ use holdfast_lab::{cleanup, node_program};
 
 use crate::restart::Error;
 
-pub use cluster::{ClusterBenchResult, cluster};
+pub use cluster::cluster;
 pub(crate) use forwarding::cpu::CpuTime;
-pub use forwarding::{FAST_PATH_SHARE, ForwardingOptions, ServerKind, quick_case_names, results};
-pub use mass_reconnect::{OutageResult, outage};
-pub use session_memory::{SessionMemoryResult, hold};
-pub use setup::{SessionSetupResult, setup};
+pub(crate) use forwarding::{FAST_PATH_SHARE, ForwardingOptions, ServerKind, quick_case_names, results};
+pub(crate) use mass_reconnect::outage;
+pub use session_memory::hold;
+pub use setup::setup;
 
 /// Timeout for the node to acknowledge the CDNs of all calls.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);

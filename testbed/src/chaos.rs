@@ -34,7 +34,7 @@ use holdfast_lab::{cleanup, node_program};
 
 use scenarios::soak;
 
-pub use scenarios::{LabRequirement, Scenario};
+pub(crate) use scenarios::{LabRequirement, Scenario};
 
 /// Programs and packages required to build the virtual machine image with xl2tpd and pppd.
 const CLIENT_IMAGE_PROGRAMS: &[(&str, &str)] =
@@ -241,7 +241,7 @@ fn all_but_soak() -> impl Iterator<Item = &'static Scenario> {
 }
 
 /// The names of all scenarios except the long-running soak test.
-pub fn scenario_names() -> impl Iterator<Item = &'static str> {
+pub(crate) fn scenario_names() -> impl Iterator<Item = &'static str> {
     all_but_soak().map(|scenario| scenario.name)
 }
 
@@ -299,7 +299,7 @@ impl LabKind {
 }
 
 /// Runs scenarios on one fixture and prints a result line for each.
-pub fn run_scenarios(fixture: &mut ChaosFixture, chosen: &[Scenario]) -> Result<Vec<ScenarioResult>> {
+pub(crate) fn run_scenarios(fixture: &mut ChaosFixture, chosen: &[Scenario]) -> Result<Vec<ScenarioResult>> {
     let mut verdicts = Vec::new();
     for scenario in chosen {
         fixture.begin()?;

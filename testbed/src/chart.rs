@@ -1,8 +1,8 @@
 //! The `chart-schema` command: generates the Helm chart's schema and the reference pages of the manual.
 
 mod attribute_docs;
-pub mod monitoring_docs;
-pub mod schema;
+pub(crate) mod monitoring_docs;
+pub(crate) mod schema;
 
 use std::fs;
 use std::process::ExitCode;

@@ -11,7 +11,7 @@ use holdfast_testbed::{bench, chaos, chart, faults, fuzz, kubernetes, restart, s
 /// Test tool for Holdfast: demo, benchmarks, LAC simulator, fault injection and test suites.
 #[derive(Debug, Parser)]
 #[command(name = "holdfast-testbed", version, about)]
-pub struct Cli {
+pub(crate) struct Cli {
     #[command(subcommand)]
     command: Command,
 }
@@ -51,7 +51,7 @@ enum Command {
 
 impl Cli {
     /// Runs the subcommand. An error means that it could not be run; a failed check is an exit code.
-    pub fn run(self) -> Result<ExitCode, Box<dyn Error>> {
+    pub(crate) fn run(self) -> Result<ExitCode, Box<dyn Error>> {
         // Subcommands that create namespaces install their own cleanup.
         if matches!(self.command, Command::Restart(_) | Command::Faults(_)) {
             cleanup::install()?;

@@ -29,7 +29,7 @@ use holdfast_lab::node_program;
 
 use error::ScenarioOutcome;
 
-pub use error::Error;
+pub(crate) use error::Error;
 
 /// A scenario's name, description and entry point.
 type Scenario = (&'static str, &'static str, fn(&ScenarioRunOptions) -> Result<ScenarioOutcome, Error>);
@@ -157,7 +157,7 @@ impl Options {
     }
 }
 
-pub fn scenario_names() -> impl Iterator<Item = &'static str> {
+pub(crate) fn scenario_names() -> impl Iterator<Item = &'static str> {
     SCENARIOS.iter().map(|(name, ..)| *name)
 }
 

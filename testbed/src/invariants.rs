@@ -10,7 +10,7 @@ mod counters;
 mod durable;
 mod failover;
 mod frame_delivery;
-pub mod leftovers;
+pub(crate) mod leftovers;
 mod mppe_keys;
 mod no_unexpected_exit;
 mod one_sided_sessions;

@@ -26,7 +26,7 @@ use fixture::{HelmChartFixture, OperationResult};
 use release::HelmRelease;
 
 /// Only nodes with this label are used.
-pub const LABEL: &str = "holdfast.test/destroy=yes";
+pub(crate) const LABEL: &str = "holdfast.test/destroy=yes";
 
 /// Options that select the Kubernetes cluster and supply the commands that depend on its environment.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -94,7 +94,7 @@ impl Options {
 }
 
 /// Installs the chart and runs the named scenarios, or all of them if `names` is empty.
-pub fn run_scenarios(
+pub(crate) fn run_scenarios(
     access: &KubernetesAccessOptions,
     program: &Path,
     previous: Option<&Path>,

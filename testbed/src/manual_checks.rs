@@ -17,7 +17,7 @@ const POOL: &str = "\n[[pool]]\nname = \"a-pool-of-the-test\"\nprefixes = [\"10.
 const LAC: &str = "\n[[lac]]\nname = \"a-lac-of-the-test\"\nhost_name = \"*\"\n";
 
 /// A manual page. `path` is relative to the workspace root.
-pub struct Page {
+pub(crate) struct Page {
     pub path: PathBuf,
     pub text: String,
 }
@@ -28,11 +28,11 @@ struct CodeBlock<'a> {
     text: String,
 }
 
-pub fn workspace() -> &'static Path {
+pub(crate) fn workspace() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
 }
 
-pub fn pages() -> Vec<Page> {
+pub(crate) fn pages() -> Vec<Page> {
     let paths = holdfast_dist::package::pages(workspace()).expect("the directories of the manual");
     let read = |path: PathBuf| Page {
         text: fs::read_to_string(workspace().join(&path)).expect("a page of the manual"),
@@ -76,7 +76,7 @@ impl Page {
     }
 
     /// Returns the link anchors of the page's headings.
-    pub fn anchors(&self) -> BTreeSet<String> {
+    pub(crate) fn anchors(&self) -> BTreeSet<String> {
         let heads = self.text.lines().filter(|line| line.starts_with('#'));
         let anchor = |head: &str| {
             let head = head.trim_start_matches('#').trim().to_lowercase();

@@ -15,14 +15,14 @@ use std::process::ExitCode;
 
 use holdfast_lab::node_program;
 
-pub use fixture::{Error, RestartParams};
-pub use scenario_result::RestartResult;
-pub use storm::restart_storm;
-pub use timed_kills::{KillPoint, run_timed_kills};
+pub(crate) use fixture::{Error, RestartParams};
+pub(crate) use scenario_result::RestartResult;
+pub(crate) use storm::restart_storm;
+pub(crate) use timed_kills::{KillPoint, run_timed_kills};
 
 /// Which scenarios to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Scenario {
+pub(crate) enum Scenario {
     All,
     /// Kill at random times, with many sessions and a steady stream of new calls
     Storm,

@@ -1,46 +1,46 @@
 //! The list of all suites that the test command runs.
 
-pub mod bench;
+pub(crate) mod bench;
 mod bonding;
-pub mod cargo;
+pub(crate) mod cargo;
 mod chart;
 mod code_map;
 pub mod commands;
 mod dependencies;
 mod image;
 mod install;
-pub mod ipsec;
+pub(crate) mod ipsec;
 mod keeper;
 mod kernel;
 mod kubernetes;
 mod l2tpv3;
-pub mod lab;
+pub(crate) mod lab;
 mod log_targets;
 mod module_cycles;
 mod monitoring;
-pub mod nics;
+pub(crate) mod nics;
 mod overloaded_fields;
 mod package;
-pub mod parallel;
-pub mod protoc;
+pub(crate) mod parallel;
+pub(crate) mod protoc;
 pub mod purity;
 pub mod radius;
 mod rates;
-pub mod realclient;
+pub(crate) mod realclient;
 pub mod scenarios;
 mod sql;
-pub mod unit;
-pub mod vrf;
+pub(crate) mod unit;
+pub(crate) mod vrf;
 
 mod context;
 mod outcome;
 
-pub use context::TestRunContext;
-pub use outcome::{FailedTest, SuiteOutcome};
+pub(crate) use context::TestRunContext;
+pub(crate) use outcome::{FailedTest, SuiteOutcome};
 
 /// A test suite and its scheduling constraints.
 #[derive(Debug)]
-pub struct Suite {
+pub(crate) struct Suite {
     pub name: &'static str,
     pub about: &'static str,
     pub load: MachineUsage,
@@ -51,7 +51,7 @@ pub struct Suite {
 
 /// How a suite uses the machine, which decides what may run beside it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MachineUsage {
+pub(crate) enum MachineUsage {
     /// It needs CPU time, but not at any particular moment, so it runs at the lowest priority.
     Computes,
     /// It mostly waits for the timers of real processes.
@@ -61,9 +61,9 @@ pub enum MachineUsage {
 }
 
 /// The suite that runs only if a Kubernetes cluster is specified.
-pub const KUBERNETES: &str = "kubernetes";
+pub(crate) const KUBERNETES: &str = "kubernetes";
 /// The suites that run only with `--ci` or `--long`, or if `--only` names them.
-pub const ONLY_IN_CI: &[&str] = &[
+pub(crate) const ONLY_IN_CI: &[&str] = &[
     "fmt",
     "clippy",
     "kernel",
@@ -80,15 +80,15 @@ pub const ONLY_IN_CI: &[&str] = &[
 ];
 
 /// The suites that run only with `--long`, or if `--only` names them.
-pub const ONLY_IN_LONG: [&str; 3] = ["rates", "bonding", "bench"];
+pub(crate) const ONLY_IN_LONG: [&str; 3] = ["rates", "bonding", "bench"];
 
 /// The suites that an ordinary user can run. `unit` and `faults` then list the tests that they leave out.
-pub const WITHOUT_ROOT: &[&str] =
+pub(crate) const WITHOUT_ROOT: &[&str] =
     &["fmt", "purity", "dependencies", "build", "clippy", "sim", "fuzz", "unit", "faults", "restart", "demo"];
 
 /// All suites, in the order in which they start. Of those that wait, the longest come first, so that all end
 /// at about the same time.
-pub const ALL: &[Suite] = &[
+pub(crate) const ALL: &[Suite] = &[
     Suite {
         name: "fmt",
         about: "source code formatting (rustfmt)",

@@ -17,7 +17,7 @@ use holdfast_lab::cleanup;
 use crate::kubernetes;
 use crate::suites::{self, KUBERNETES, Suite, TestRunContext};
 
-pub use progress::PassedSteps;
+pub(crate) use progress::PassedSteps;
 
 /// Programs that the suites run, each with its Debian package.
 const NEEDED: &[(&str, &str)] = &[

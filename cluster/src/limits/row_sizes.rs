@@ -1,17 +1,17 @@
 //! The size limits of a tunnel's row and a session's row.
 
 /// Maximum size of an encoded tunnel row without its queued messages, in bytes. A larger row is refused.
-pub const TUNNEL_ROW_OCTETS_MAX: usize = 16 * 1024;
+pub(crate) const TUNNEL_ROW_OCTETS_MAX: usize = 16 * 1024;
 
 /// Maximum number of entries in a row's extension list. A change that would exceed it is refused.
-pub const EXTENSIONS_PER_ROW_MAX: usize = 32;
+pub(crate) const EXTENSIONS_PER_ROW_MAX: usize = 32;
 
 /// Maximum total size of the values in a row's extension list, in bytes. A change that would exceed it is
 /// refused.
-pub const EXTENSION_OCTETS_MAX: usize = 16 * 1024;
+pub(crate) const EXTENSION_OCTETS_MAX: usize = 16 * 1024;
 
 /// Maximum size of an encoded session row, in bytes. A larger row is refused.
-pub const SESSION_ROW_OCTETS_MAX: usize = 16 * 1024;
+pub(crate) const SESSION_ROW_OCTETS_MAX: usize = 16 * 1024;
 
 /// Maximum number of unacknowledged messages per tunnel: the control channel's queue limit, plus one slot
 /// reserved for the StopCCN. A change that would exceed it is refused.
@@ -19,7 +19,7 @@ pub const UNACKNOWLEDGED_MAX: usize = 4_096 + 1;
 
 /// Maximum total size of a tunnel's unacknowledged messages, in bytes. A change that would exceed it is
 /// refused.
-pub const UNACKNOWLEDGED_OCTETS_MAX: usize = 1024 * 1024;
+pub(crate) const UNACKNOWLEDGED_OCTETS_MAX: usize = 1024 * 1024;
 
 /// Maximum number of addresses and prefixes per session. More are refused.
 pub const ADDRESSES_PER_SESSION_MAX: usize = 16;

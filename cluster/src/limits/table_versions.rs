@@ -42,14 +42,14 @@ pub const AUTOMATIC_VERSION_MAX: u32 = 11;
 
 /// First table version in which only the owner node may change a tunnel. The check needs a version because an
 /// older binary would accept changes that this one refuses.
-pub const PROPOSER_CHECKED_FROM: u32 = 3;
+pub(crate) const PROPOSER_CHECKED_FROM: u32 = 3;
 
 /// First table version in which a pending Accounting Stop carries the session's traffic counters, and both
 /// Start and Stop carry the local tunnel address.
 pub const TRAFFIC_FINAL_FROM: u32 = 4;
 
 /// First table version in which a session may explicitly take over the address of another user's session.
-pub const REPLACE_ANY_FROM: u32 = 4;
+pub(crate) const REPLACE_ANY_FROM: u32 = 4;
 
 /// First table version in which a session's row records the CoA and Disconnect requests applied to it.
 pub const ORDERS_FROM: u32 = 5;
@@ -59,7 +59,7 @@ pub const ELAPSED_FROM: u32 = 6;
 
 /// First table version in which a full outbox (the queue of pending accounting records) drops the oldest
 /// record of the subscriber line with the most pending records, instead of the oldest record overall.
-pub const MOST_OWED_FROM: u32 = 7;
+pub(crate) const MOST_OWED_FROM: u32 = 7;
 
 /// First table version with tunnel switching to other LNSs.
 pub const ONWARD_FROM: u32 = 8;
@@ -96,14 +96,14 @@ pub const EVEN_SHARES_FROM: u32 = 11;
 
 /// First table version in which [`outbox_max`](super::outbox_max) is higher, and
 /// [`RELEASES_MAX`](super::RELEASES_MAX) never blocks the reuse of a released address.
-pub const MASS_REDIAL_FROM: u32 = 11;
+pub(crate) const MASS_REDIAL_FROM: u32 = 11;
 
 /// First table version in which a node without a quorum may acknowledge and discard control messages, because
 /// every possible owner of a tunnel can skip the resulting gap in the sequence numbers.
 pub const RIDE_THROUGH_FROM: u32 = 12;
 
 /// First table version in which rows have [extension lists](crate::extensions).
-pub const EXTENSIONS_FROM: u32 = 12;
+pub(crate) const EXTENSIONS_FROM: u32 = 12;
 
 /// First table version in which a session may have an [`Expiry`](crate::records::Expiry).
 pub const EXPIRY_FROM: u32 = 13;
@@ -149,4 +149,4 @@ pub const OLDEST_COMMAND_VERSION: u32 = 1;
 /// The newest supported version of the snapshot's contents. A newer snapshot is refused. Only a cluster that
 /// was recovered writes version 2: it has a cluster generation, which a binary that supports only version 1
 /// would drop.
-pub const SNAPSHOT_VERSION: u32 = 2;
+pub(crate) const SNAPSHOT_VERSION: u32 = 2;

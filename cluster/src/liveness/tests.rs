@@ -12,10 +12,10 @@ use proptest::prelude::*;
 use prost::Message;
 
 use super::{Liveness, Members, Output, ProbeError, View};
+use crate::datagrams::WaySaid;
 use crate::datagrams::{Datagram, Probe, ProbeAck, Standing, datagram::Body};
 use crate::ids::{Epoch, NodeId};
 use crate::limits::{LONELY_MS, PROBE_OCTETS_MAX};
-use crate::probes::WaySaid;
 use crate::table::Ownership;
 use crate::testing::by_node;
 use crate::ways::{Way, Ways};

@@ -49,7 +49,7 @@ pub trait DiskFile: Debug + Send + Sync {
 
 /// The host's real file system.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SystemDisk;
+pub(crate) struct SystemDisk;
 
 impl Disk for SystemDisk {
     fn create(&self, path: &Path, octets: u64) -> io::Result<Box<dyn DiskFile>> {

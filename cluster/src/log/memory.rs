@@ -26,7 +26,7 @@ impl MemoryLog {
     }
 
     /// Creates an empty log that requests a snapshot when it has more than `entries_max` entries.
-    pub fn with_snapshots(entries_max: usize) -> Self {
+    pub(crate) fn with_snapshots(entries_max: usize) -> Self {
         Self { entries_max: Some(entries_max), ..Self::default() }
     }
 

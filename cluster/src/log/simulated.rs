@@ -84,7 +84,8 @@ impl SimulatedDisk {
     }
 
     /// Makes syncs report success without syncing. The simulation must detect this planted bug.
-    pub fn lie(&self) {
+    #[cfg(test)]
+    pub(crate) fn lie(&self) {
         self.lock_state().skips_sync = true;
     }
 

@@ -28,7 +28,7 @@ pub enum IpsecMode {
 
 impl TunnelRow {
     /// The bit of `protocol_version` that marks a tunnel with IPsec in transport mode.
-    pub const IPSEC_TRANSPORT: u32 = 1 << 16;
+    pub(crate) const IPSEC_TRANSPORT: u32 = 1 << 16;
 
     /// Whether the tunnel uses L2TPv3, or has offered it and has no answer yet.
     pub fn is_v3(&self) -> bool {

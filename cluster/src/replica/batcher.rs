@@ -13,7 +13,7 @@ use std::collections::{HashMap, VecDeque};
 use prost::Message;
 
 use crate::commands::extended_command::Kind;
-use crate::commands::{ChangeTunnel, Command, ExtendedCommand};
+use crate::commands::{ChangeTunnel, ExtendedCommand};
 use crate::ids::tunnel_id;
 use crate::limits::{
     BATCH_COMMANDS_MAX, BATCH_OCTETS_MAX, COMMAND_OCTETS_MAX, QUEUE_COMMANDS_MAX, QUEUE_OCTETS_MAX,
@@ -39,45 +39,6 @@ pub enum ProposeError {
 }
 
 /// The queue of commands waiting to be proposed. `T` identifies the receiver of each result.
-#[derive(Debug)]
-pub struct Batcher<T>(CommandQueue<T>);
-
-impl<T> Default for Batcher<T> {
-    fn default() -> Self {
-        Self(CommandQueue::default())
-    }
-}
-
-impl<T> Batcher<T> {
-    /// Queues a command. An urgent command may overtake others.
-    pub fn push(&mut self, token: T, command: Command) -> Result<(), ProposeError> {
-        self.0.push(token, command.into())
-    }
-
-    /// Removes as many commands from the front as fit into one log entry.
-    pub fn take(&mut self) -> (Vec<T>, Vec<Command>) {
-        let (tokens, commands) = self.0.take();
-        let commands = commands.into_iter().map(ExtendedCommand::into_command);
-        (tokens, commands.collect())
-    }
-
-    /// Returns the commands from `take` to the front of the queue.
-    pub fn put_back(&mut self, tokens: Vec<T>, commands: Vec<Command>) {
-        self.0.put_back(tokens, commands.into_iter().map(Into::into).collect());
-    }
-
-    /// The number of waiting commands.
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Returns whether the queue is empty.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-}
-
-/// A [`Batcher`] for commands of any table version.
 #[derive(Debug)]
 pub(super) struct CommandQueue<T> {
     waiting: VecDeque<(T, ExtendedCommand, CommandCost)>,
@@ -312,14 +273,14 @@ mod tests {
     #[test]
     fn duplicate_change_is_rejected_only_while_the_original_is_queued() {
         let change = |generation, revision| {
-            Command::from(ChangeTunnel {
+            ExtendedCommand::from(ChangeTunnel {
                 tunnel_id: 7,
                 life: generation,
                 revision,
                 ..ChangeTunnel::default()
             })
         };
-        let mut batcher = Batcher::default();
+        let mut batcher = CommandQueue::default();
         batcher.push(1, change(1, 1)).expect("room");
         batcher.push(2, change(1, 2)).expect("another revision");
         assert_eq!(batcher.push(3, change(1, 1)), Err(ProposeError::Repeated));
@@ -334,7 +295,7 @@ mod tests {
 
     #[test]
     fn a_batch_is_bounded_by_count_and_keeps_the_order() {
-        let mut batcher = Batcher::default();
+        let mut batcher = CommandQueue::default();
         for token in 0..BATCH_COMMANDS_MAX + 1 {
             batcher.push(token, CreateTunnel::default().into()).expect("room");
         }
@@ -347,9 +308,9 @@ mod tests {
     #[test]
     fn hello_overtakes_a_backlog_but_not_changes_of_its_own_tunnel() {
         let change = |tunnel_id, revision, update| {
-            Command::from(ChangeTunnel { tunnel_id, revision, update, ..ChangeTunnel::default() })
+            ExtendedCommand::from(ChangeTunnel { tunnel_id, revision, update, ..ChangeTunnel::default() })
         };
-        let mut batcher = Batcher::default();
+        let mut batcher = CommandQueue::default();
         for tunnel in 1..=2_000 {
             let closing = change(tunnel, 5, Some(TunnelUpdate::default()));
             batcher.push(tunnel, closing).expect("room");
@@ -364,7 +325,7 @@ mod tests {
     #[test]
     fn batch_is_bounded_by_size() {
         let large = || Acknowledge { sequences: vec![u64::MAX; BATCH_OCTETS_MAX / 10 - 10] };
-        let mut batcher = Batcher::default();
+        let mut batcher = CommandQueue::default();
         for token in 0..2 {
             batcher.push(token, large().into()).expect("room");
         }
@@ -374,7 +335,7 @@ mod tests {
 
     #[test]
     fn the_queue_is_bounded() {
-        let mut batcher = Batcher::default();
+        let mut batcher = CommandQueue::default();
         for _ in 0..QUEUE_COMMANDS_MAX {
             batcher.push((), Tick::default().into()).expect("room");
         }
@@ -383,7 +344,7 @@ mod tests {
 
     #[test]
     fn accounting_commands_overtake_deduplicated_removals() {
-        let mut batcher = Batcher::default();
+        let mut batcher = CommandQueue::default();
         for expected in [Ok(()), Err(ProposeError::Repeated)] {
             for tunnel_id in 1..=2_000 {
                 assert_eq!(batcher.push(tunnel_id, RemoveTunnel { tunnel_id, life: 1 }.into()), expected);

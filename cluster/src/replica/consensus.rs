@@ -46,7 +46,7 @@ pub trait Transport: Debug + Send {
 
 /// A transport that discards all messages, for a standalone node.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct NoTransport;
+pub(crate) struct NoTransport;
 
 impl Transport for NoTransport {
     fn send(&mut self, _to: NodeId, _message: Vec<u8>) {}

@@ -138,7 +138,7 @@ impl TableImage {
 
 /// An iterator that encodes the chunks of an image on demand.
 #[derive(Debug)]
-pub struct ImageParts<I> {
+pub(crate) struct ImageParts<I> {
     image: I,
     stage: EncodePosition,
     ready: VecDeque<Vec<u8>>,
@@ -157,7 +157,7 @@ enum EncodePosition {
 
 impl<I: Borrow<TableImage>> ImageParts<I> {
     /// Creates an iterator that starts at the first chunk.
-    pub fn new(image: I) -> Self {
+    pub(crate) fn new(image: I) -> Self {
         Self { image, stage: EncodePosition::Head, ready: VecDeque::new() }
     }
 }

@@ -74,7 +74,8 @@ impl VrfAddresses {
 impl Table {
     /// Returns a session's VRF, or `None` for the default VRF. It also knows the sessions that the last log entry has
     /// removed, because the effects of that entry contain their addresses.
-    pub fn session_vrf(&self, tunnel: TunnelId, session: SessionId) -> Option<Vrf> {
+    #[cfg(test)]
+    pub(crate) fn session_vrf(&self, tunnel: TunnelId, session: SessionId) -> Option<Vrf> {
         self.last_extensions(tunnel, session)?.get()
     }
 

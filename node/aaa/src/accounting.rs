@@ -15,7 +15,7 @@ pub mod failed_login;
 pub mod interim_schedule;
 pub mod record;
 pub mod sender;
-pub mod stop_delay;
+pub(crate) mod stop_delay;
 pub mod stored_nas;
 
 pub use interim_schedule::InterimScheduler;

@@ -42,7 +42,7 @@ impl FilterScope {
     }
 
     /// One direction of both address families.
-    pub const fn both_families(direction: Direction) -> Self {
+    pub(crate) const fn both_families(direction: Direction) -> Self {
         Self::of(direction, Family::V4).for_both_families()
     }
 
@@ -67,7 +67,7 @@ impl FilterScope {
     }
 
     /// Extends the scope to both address families.
-    pub const fn for_both_families(self) -> Self {
+    pub(crate) const fn for_both_families(self) -> Self {
         Self { family: None, ..self }
     }
 

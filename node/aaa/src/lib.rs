@@ -26,7 +26,7 @@ pub mod policy;
 pub mod pool;
 pub mod prefixes;
 pub mod radius;
-pub mod unknown_policy_counts;
+mod unknown_policy_counts;
 pub mod unverified;
 pub mod vrf;
 

@@ -86,12 +86,12 @@ impl Policies {
     }
 
     /// Whether this is the name of a `[[vrf]]` or of the default VRF.
-    pub fn knows_vrf(&self, name: &str) -> bool {
+    pub(crate) fn knows_vrf(&self, name: &str) -> bool {
         name == holdfast_config::DEFAULT_VRF || self.vrfs.contains(name)
     }
 
     /// Returns whether `[aaa] unknown_policy` is set.
-    pub fn has_fallback(&self) -> bool {
+    pub(crate) fn has_fallback(&self) -> bool {
         self.fallback.is_some()
     }
 
@@ -180,7 +180,7 @@ impl Policies {
 
     /// Adds a filter name unless it is already listed. Entries for both directions are merged into one name
     /// without a suffix, which every release understands.
-    pub fn add_filter(&self, filters: &mut Vec<String>, name: String) {
+    pub(crate) fn add_filter(&self, filters: &mut Vec<String>, name: String) {
         let (plain, scope) = self.resolve(&name).unwrap_or((&name, FilterScope::ALL));
         let halves = [Direction::Up, Direction::Down].map(FilterScope::both_families);
         let is_other_half = |listed: &String| {

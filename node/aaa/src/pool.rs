@@ -44,7 +44,7 @@ mod hold_down_restore;
 
 /// A reservation that is neither confirmed nor cancelled expires after this time, which exceeds the longest
 /// session setup.
-pub const RESERVATION_TIMEOUT: Duration = Duration::from_secs(11 * 60);
+pub(crate) const RESERVATION_TIMEOUT: Duration = Duration::from_secs(11 * 60);
 
 /// Added to the "pool exhausted" message if addresses are held down for longer than 30 s.
 const EXTENDED_HOLD_DOWN_HINT: &str = " (up to isolation_limit while a member is down: start or remove that member, see \
@@ -171,7 +171,7 @@ impl Pools {
     }
 
     /// Sets the user name matcher. [`Self::configure`] resets it to one without a default realm.
-    pub fn set_user_matcher(&mut self, users: UserNameMatcher) {
+    pub(crate) fn set_user_matcher(&mut self, users: UserNameMatcher) {
         self.users = users;
     }
 
@@ -227,7 +227,7 @@ impl Pools {
 
     /// Restores a hold-down from the session table. The address was released at or before log index `index`,
     /// and only `user` may get it until `free_at`.
-    pub fn restore_released(&mut self, address: Ipv4Addr, user: &str, free_at: Duration, index: u64) {
+    pub(crate) fn restore_released(&mut self, address: Ipv4Addr, user: &str, free_at: Duration, index: u64) {
         if !self.held.contains_key(&address) {
             let user = user.into();
             let rest = HoldDown { free_at, index };

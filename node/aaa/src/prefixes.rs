@@ -147,7 +147,7 @@ impl PrefixAllocator {
     }
 
     /// Sets the user name matcher. [`Self::configure`] resets it to one without a default realm.
-    pub fn set_user_matcher(&mut self, users: UserNameMatcher) {
+    pub(crate) fn set_user_matcher(&mut self, users: UserNameMatcher) {
         self.users = users;
     }
 

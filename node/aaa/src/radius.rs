@@ -6,9 +6,9 @@
 //! splits a reply, `reply` and `rates_and_filters` apply the attribute table to it, and `attribute_results`
 //! records the outcome of each attribute.
 
-pub mod access_line;
+pub(crate) mod access_line;
 pub mod attribute_results;
-pub mod attributes;
+pub(crate) mod attributes;
 pub mod authenticator;
 mod builder;
 mod cisco_acl;
@@ -30,6 +30,7 @@ pub use attributes::Attribute;
 pub use authenticator::{verify_reply, verify_request};
 pub use builder::Builder;
 pub use dictionary::Code;
-pub use error::{AttributeTooLong, AttributeValueError, PacketParseError, VerifyError};
+pub(crate) use error::AttributeValueError;
+pub use error::{AttributeTooLong, VerifyError};
 pub use holdfast_config::radius_attributes::dictionary;
 pub use packet::Packet;

@@ -28,7 +28,7 @@ mod users;
 const SOCKET_PATH_MAX: usize = 107;
 
 /// Runs all checks, and records each error in `reader`.
-pub fn check(config: &Config, reader: &Reader) {
+pub(crate) fn check(config: &Config, reader: &Reader) {
     listen(config, reader);
     if config.api.socket.as_os_str().as_bytes().len() > SOCKET_PATH_MAX {
         reader.mistake(
@@ -93,10 +93,10 @@ pub struct CertificateFileError {
 
 /// Validates the certificate and key files of `[cluster]` for a node. The caller supplies it, because the
 /// certificate code is in a higher-level crate.
-pub type CertificateCheck = fn(&ClusterConfig, NodeId) -> Vec<CertificateFileError>;
+pub(crate) type CertificateCheck = fn(&ClusterConfig, NodeId) -> Vec<CertificateFileError>;
 
 /// Reports errors in the certificate and key files that the configuration names.
-pub fn check_certificate_files(config: &Config, reader: &Reader, validate: CertificateCheck) {
+pub(crate) fn check_certificate_files(config: &Config, reader: &Reader, validate: CertificateCheck) {
     let servers = [
         ("http", config.http.as_ref().and_then(|http| http.tls.as_ref())),
         ("web", config.web.as_ref().and_then(|web| web.tls.as_ref())),

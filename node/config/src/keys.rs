@@ -26,16 +26,17 @@ mod key;
 
 use std::fmt;
 
-pub use info::{Disclosure, KeyInfo, KeyValueType, MissingKeyBehaviour};
-pub use key::*;
+pub(crate) use info::KeyValueType;
+pub(crate) use info::{Disclosure, KeyInfo, MissingKeyBehaviour};
+pub(crate) use key::*;
 
 use crate::load::read::Section;
 
 /// A callback that receives a key's name and the text that members compare, which may be a secret.
-pub type Visitor<'a> = &'a mut dyn FnMut(&'static str, &[u8]);
+pub(crate) type Visitor<'a> = &'a mut dyn FnMut(&'static str, &[u8]);
 
 /// The declaration of one key, or of all keys of a struct, whose value has the type `T`.
-pub trait KeyDeclaration<T>: Send + Sync {
+pub(crate) trait KeyDeclaration<T>: Send + Sync {
     /// Reads the value. After an error, which the section records, the value is the default or a placeholder.
     fn read(&self, s: &mut Section<'_>) -> T;
     /// The keys, in the order of their declaration.
@@ -51,13 +52,13 @@ pub trait KeyDeclaration<T>: Send + Sync {
 impl<T> dyn KeyDeclaration<T> {
     /// Does nothing, because the keys of a nested struct already have names and descriptions. It mirrors
     /// [`Key::for_field`] for the macros.
-    pub fn for_field(self: Box<Self>, _field: &'static str, _comment: &'static str) -> Box<Self> {
+    pub(crate) fn for_field(self: Box<Self>, _field: &'static str, _comment: &'static str) -> Box<Self> {
         self
     }
 }
 
 /// A struct that `section!` has declared.
-pub trait DeclaredSection: Sized + 'static {
+pub(crate) trait DeclaredSection: Sized + 'static {
     /// Builds the declaration. Use it to nest this struct in another one that is read from the same section.
     fn keys() -> Box<dyn KeyDeclaration<Self>>;
     /// Returns the declaration, which is built once and cached.
@@ -66,7 +67,7 @@ pub trait DeclaredSection: Sized + 'static {
 
 /// A key whose value differs between two configurations. The values are formatted for the operator.
 #[derive(Debug)]
-pub struct ChangedSetting {
+pub(crate) struct ChangedSetting {
     pub key: &'static str,
     pub needs_restart: bool,
     pub old: String,

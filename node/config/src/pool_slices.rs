@@ -21,7 +21,7 @@ use holdfast_protocol::Group;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 /// Bits by which a slice's prefix is longer than its pool's. This gives 256 slices, one per tunnel group.
-pub const SLICE_BITS: u8 = 8;
+pub(crate) const SLICE_BITS: u8 = 8;
 
 /// Returns the slice of `pool` that contains `prefix`. The pool assigns prefixes of length `unit`.
 pub fn ipv6_slice_containing(pool: Ipv6Net, unit: u8, prefix: Ipv6Net) -> Ipv6Net {

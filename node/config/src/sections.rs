@@ -90,7 +90,7 @@ pub(crate) const SECTIONS: &[SectionInfo] = &[
 
 impl SectionInfo {
     /// The name with its brackets.
-    pub fn header(&self) -> String {
+    pub(crate) fn header(&self) -> String {
         match self.is_list {
             true => format!("[[{}]]", self.name),
             false => format!("[{}]", self.name),

@@ -6,10 +6,10 @@ pub(super) mod addresses;
 pub mod community;
 pub mod duration;
 pub(super) mod member_address;
-pub mod pattern;
+pub(crate) mod pattern;
 pub mod pem;
 pub mod reserved_networks;
-pub mod secret;
+pub(crate) mod secret;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;

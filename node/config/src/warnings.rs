@@ -24,7 +24,7 @@ const OTHER_VARIABLES: [&str; 2] = ["HOLDFAST_FAULT_INJECTION", "HOLDFAST_SUPERV
 
 /// Reports an error if no subscriber could ever log in. Call it only if there are no other errors, because a
 /// misspelt key appears to be missing.
-pub fn check(config: &Config, reader: &Reader) {
+pub(crate) fn check(config: &Config, reader: &Reader) {
     for (key, text) in config.login_blockers() {
         reader.mistake(key, text);
     }

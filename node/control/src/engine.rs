@@ -8,7 +8,7 @@
 //! Nothing here has a socket, a task or a source of entropy, and the time comes from a [`Clock`]. The actors in
 //! [`crate::actors`] and the simulation therefore run the same code.
 
-pub mod accept;
+pub(crate) mod accept;
 mod call_scheduler;
 mod called_number_match;
 mod context;
@@ -18,7 +18,7 @@ mod fair_inbox;
 mod ipsec_admission;
 mod l2tpv3_settings;
 mod late_requests;
-pub mod lcp_terminate;
+pub(crate) mod lcp_terminate;
 pub mod login;
 mod output;
 mod overload;
@@ -40,14 +40,13 @@ mod state;
 pub mod trace_events;
 mod tunnel;
 
-pub use context::{ShardContext, TimerKey};
+pub use context::ShardContext;
+pub(crate) use context::TimerKey;
 pub use dialler::handle_lookup;
 pub use fair_inbox::FairInbox;
 pub use login::authentication::token as radius_token;
 pub use output::{ActorMessage, Output};
 pub use session::{SessionEngine, SessionInput};
 pub use shard::{RestoreReason, ShardEngine, restore_tunnels};
-pub use state::{
-    AdmissionState, Clock, ControlPlaneState, EngineHandles, UsersPoliciesAndPools, admission_limits,
-};
+pub use state::{AdmissionState, Clock, ControlPlaneState, EngineHandles, admission_limits};
 pub use tunnel::{TunnelEngine, TunnelInput};

@@ -8,10 +8,10 @@ mod flow_lines;
 
 use std::sync::Arc;
 
-pub use flow_lines::{FlowLines, LineLoad};
+pub(crate) use flow_lines::{FlowLines, LineLoad};
 
 /// The most lines that share the downloads for one network. Further lines are backups.
-pub const BOND_LINES_MAX: usize = 8;
+pub(crate) const BOND_LINES_MAX: usize = 8;
 
 /// What a bond spreads over its lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -260,7 +260,7 @@ impl SharedSessionState {
         Some((TunnelId::new((both >> 16) as u16)?, SessionId::new(both as u16)?))
     }
 
-    pub fn set_onward(&self, to: Option<SessionIds>) {
+    pub(crate) fn set_onward(&self, to: Option<SessionIds>) {
         let both = to.map_or(0, |(tunnel, session)| u32::from(tunnel.get()) << 16 | u32::from(session.get()));
         self.onward.store(both, Relaxed);
     }
@@ -291,11 +291,11 @@ impl SharedSessionState {
         self.takes.load(Relaxed)
     }
 
-    pub fn set_takes(&self, octets: u16) {
+    pub(crate) fn set_takes(&self, octets: u16) {
         self.takes.store(octets, Relaxed);
     }
 
-    pub fn set_interface_id(&self, id: u64) {
+    pub(crate) fn set_interface_id(&self, id: u64) {
         self.interface_id.store(id, Relaxed);
     }
 
@@ -303,7 +303,7 @@ impl SharedSessionState {
         self.interface_id.load(Relaxed)
     }
 
-    pub fn set_name_servers(&self, servers: Arc<Vec<IpAddr>>) {
+    pub(crate) fn set_name_servers(&self, servers: Arc<Vec<IpAddr>>) {
         // Avoid needless stores: each one has to synchronize with every thread.
         if *self.name_servers.load() != servers {
             self.name_servers.store(servers);

@@ -15,7 +15,8 @@ use std::sync::Arc;
 
 use holdfast_protocol::v3::Cookie;
 
-pub use circuits::{EthernetPseudowire, EthernetPseudowireTable, StaticPseudowireKey};
+pub(crate) use circuits::EthernetPseudowireTable;
+pub use circuits::{EthernetPseudowire, StaticPseudowireKey};
 pub use mac_table::{Mac, MacTable};
 
 /// A VLAN ID from 1 to 4094.

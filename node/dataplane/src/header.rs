@@ -26,7 +26,7 @@ const CONTROL_HEADER: usize = 12;
 /// Length of the header of outgoing data messages without Ns and Nr.
 pub const DATA_HEADER: usize = 6;
 /// Length of the header of outgoing data messages with Ns and Nr.
-pub const SEQUENCED_DATA_HEADER: usize = 10;
+pub(crate) const SEQUENCED_DATA_HEADER: usize = 10;
 
 /// A parsed L2TP header.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +88,7 @@ impl Header {
 /// # Errors
 /// The reason to drop the datagram.
 #[inline]
-pub fn parse_from(from: &SocketAddr, datagram: &[u8]) -> Result<Header, DropReason> {
+pub(crate) fn parse_from(from: &SocketAddr, datagram: &[u8]) -> Result<Header, DropReason> {
     match (transport(from), datagram.strip_prefix(&CONTROL_OVER_IP)) {
         (Transport::Udp, _) => parse(datagram),
         (Transport::Ip, None) => parse_pseudowire(Transport::Ip, datagram),
@@ -197,7 +197,7 @@ pub fn write_data(buffer: &mut [u8], frame_at: usize, tunnel: u16, session: u16,
 }
 
 /// Sets the Priority bit, used for keepalives, in the data message at `start` (RFC 2661 §3.1).
-pub fn set_priority(buffer: &mut [u8], start: usize) {
+pub(crate) fn set_priority(buffer: &mut [u8], start: usize) {
     buffer[start] |= PRIORITY.to_be_bytes()[0];
 }
 

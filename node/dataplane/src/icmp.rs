@@ -74,7 +74,7 @@ impl IcmpErrorKind {
 }
 
 /// Whether `packet` is an unfragmented Echo-Request to `own`.
-pub fn is_echo_request(packet: &[u8], view: &IpHeaderView, own: Ipv4Addr) -> bool {
+pub(crate) fn is_echo_request(packet: &[u8], view: &IpHeaderView, own: Ipv4Addr) -> bool {
     let whole = view.source.is_ipv4() && ip::fragment_word(packet) == (false, 0);
     whole
         && view.destination == IpAddr::V4(own)
@@ -125,7 +125,7 @@ pub fn may_send_error(packet: &[u8], view: &IpHeaderView, error: IcmpErrorKind) 
 }
 
 /// Returns whether a packet is an ICMP or ICMPv6 Redirect (RFC 792, RFC 4861 §4.5).
-pub fn is_redirect(packet: &[u8], view: &IpHeaderView) -> bool {
+pub(crate) fn is_redirect(packet: &[u8], view: &IpHeaderView) -> bool {
     let kind = match view.protocol {
         ICMP => REDIRECT,
         ICMPV6 => V6_REDIRECT,

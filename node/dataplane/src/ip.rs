@@ -14,7 +14,7 @@ pub const UDP: u8 = 17;
 pub const ICMPV6: u8 = 58;
 
 /// Length of an IPv4 header without options.
-pub const IPV4_HEADER: usize = 20;
+pub(crate) const IPV4_HEADER: usize = 20;
 /// Length of an IPv6 header without extension headers.
 pub const IPV6_HEADER: usize = 40;
 
@@ -61,12 +61,12 @@ impl IpHeaderView {
     }
 
     /// Destination port, if the packet is UDP and has one.
-    pub fn udp_destination(&self, packet: &[u8]) -> Option<u16> {
+    pub(crate) fn udp_destination(&self, packet: &[u8]) -> Option<u16> {
         self.udp_port(packet, 2)
     }
 
     /// Source port, if the packet is UDP and has one.
-    pub fn udp_source(&self, packet: &[u8]) -> Option<u16> {
+    pub(crate) fn udp_source(&self, packet: &[u8]) -> Option<u16> {
         self.udp_port(packet, 0)
     }
 
@@ -152,7 +152,7 @@ pub fn upper_layer(packet: &[u8], view: &IpHeaderView) -> Option<(u8, usize)> {
 }
 
 /// Returns the More Fragments flag of an IPv4 header, and the fragment offset in units of 8 octets.
-pub fn fragment_word(header: &[u8]) -> (bool, u16) {
+pub(crate) fn fragment_word(header: &[u8]) -> (bool, u16) {
     let word = u16::from_be_bytes([header[6], header[7]]);
     (word & MORE_FRAGMENTS != 0, word & FRAGMENT_OFFSET)
 }
@@ -163,7 +163,7 @@ pub fn dont_fragment(header: &[u8]) -> bool {
 }
 
 /// Sets the More Fragments flag and the fragment offset, and clears DF.
-pub fn set_fragment_word(header: &mut [u8], more: bool, offset: u16) {
+pub(crate) fn set_fragment_word(header: &mut [u8], more: bool, offset: u16) {
     let word = (offset & FRAGMENT_OFFSET) | if more { MORE_FRAGMENTS } else { 0 };
     header[6..8].copy_from_slice(&word.to_be_bytes());
 }

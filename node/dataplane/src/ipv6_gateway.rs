@@ -32,7 +32,7 @@ const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const ALL_ROUTERS: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 2);
 
 /// Returns whether a subscriber's packet is a ping or Neighbour Solicitation for the gateway address `own`.
-pub fn should_answer(
+pub(crate) fn should_answer(
     view: &IpHeaderView,
     source: Ipv6Addr,
     to: Ipv6Addr,

@@ -17,7 +17,7 @@
 //! The reply in a sequenced session needs a sequence number, which only the owner can assign.
 
 /// PPP protocol number of LCP.
-pub const PPP_LCP: u16 = 0xc021;
+pub(crate) const PPP_LCP: u16 = 0xc021;
 
 pub(crate) const ECHO_REQUEST: u8 = 9;
 pub(crate) const ECHO_REPLY: u8 = 10;

@@ -126,13 +126,13 @@ impl SessionCounterBlock {
     }
 
     /// Assigns a pair of XDP slots, whose counters must be zero, to this session.
-    pub fn begin_pair(&self, pair: u32) {
+    pub(crate) fn begin_pair(&self, pair: u32) {
         owner(self.ledger.lines, pair as usize).store(self.number() as u64 + 1, Release);
     }
 
     /// Releases a pair of XDP slots. `earlier` is the total of this pair and all previously released ones.
     /// Calls must not overlap, even for different accounts.
-    pub fn end_pair(&self, pair: u32, earlier: TrafficCounts) {
+    pub(crate) fn end_pair(&self, pair: u32, earlier: TrafficCounts) {
         for (word, value) in self.stores_to_end_pair(pair, earlier) {
             word.store(value, Release);
         }

@@ -17,7 +17,7 @@ mod tests;
 
 use std::time::Duration;
 
-pub use ciphers::Ciphers;
+pub(crate) use ciphers::Ciphers;
 pub use key_chain::{HEADER, KeyChain};
 pub use receiver::{KeySearchBudget, Receiver};
 
@@ -29,7 +29,7 @@ pub const BLOCK: u64 = 512;
 
 /// Size of an owner's first reservation. It is small, so that the next owner's jump stays small even if these
 /// packets are lost too.
-pub const FIRST_BLOCK: u64 = 64;
+pub(crate) const FIRST_BLOCK: u64 = 64;
 
 /// A request that has not changed the session table within this time is repeated.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);

@@ -19,7 +19,7 @@ const OPTION_MSS_LENGTH: usize = 4;
 
 /// Lowers the MSS option of a SYN to fit `mtu`. `view` is the parsed header of `packet`. Returns whether the
 /// packet was changed.
-pub fn clamp(packet: &mut [u8], view: &IpHeaderView, mtu: u16) -> bool {
+pub(crate) fn clamp(packet: &mut [u8], view: &IpHeaderView, mtu: u16) -> bool {
     if view.protocol != TCP || view.later_fragment {
         return false;
     }

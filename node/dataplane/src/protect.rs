@@ -134,7 +134,7 @@ impl ProtectedAddresses {
 
     /// Quickly checks whether the address may be protected. There are no false negatives.
     #[inline]
-    pub fn may_cover(&self, address: IpAddr) -> bool {
+    pub(crate) fn may_cover(&self, address: IpAddr) -> bool {
         let region = region(address);
         self.regions[region / 64] >> (region % 64) & 1 == 1 || self.all_of_ipv6 && address.is_ipv6()
     }

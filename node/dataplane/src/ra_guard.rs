@@ -26,7 +26,7 @@ const DHCPV6_SERVER_PORT: u16 = 547;
 
 /// Where an IPv6 packet from a subscriber is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DestinationScope {
+pub(crate) enum DestinationScope {
     /// The packet may be forwarded beyond the link.
     Beyond,
     /// The packet goes to the control plane.
@@ -40,7 +40,7 @@ pub enum DestinationScope {
 ///
 /// # Errors
 /// The reason to drop the packet.
-pub fn classify(
+pub(crate) fn classify(
     view: &IpHeaderView,
     source: Ipv6Addr,
     destination: Ipv6Addr,

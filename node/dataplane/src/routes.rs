@@ -189,19 +189,19 @@ pub struct Routes {
 
 impl Routes {
     /// Routes `address` to `session`, replacing any previous session.
-    pub fn insert_host(&mut self, address: Ipv4Addr, session: u32) {
+    pub(crate) fn insert_host(&mut self, address: Ipv4Addr, session: u32) {
         self.hosts.insert(address.to_bits(), session);
     }
 
     /// Adds a route for an address that several sessions may have. The lowest rank wins.
-    pub fn insert_shared_host(&mut self, address: Ipv4Addr, session: u32, rank: RoutePreference) {
+    pub(crate) fn insert_shared_host(&mut self, address: Ipv4Addr, session: u32, rank: RoutePreference) {
         self.shared_hosts.insert(32, address.to_bits().into(), RouteTarget { session, rank });
         self.select_host(address.to_bits());
     }
 
     /// Removes the route of `session` for `address`. If it shared the address, the session with the next rank
     /// takes over.
-    pub fn remove_host(&mut self, address: Ipv4Addr, session: u32) {
+    pub(crate) fn remove_host(&mut self, address: Ipv4Addr, session: u32) {
         self.shared_hosts.remove(32, address.to_bits().into(), session);
         if self.hosts.get(&address.to_bits()) == Some(&session) {
             self.select_host(address.to_bits());
@@ -216,7 +216,7 @@ impl Routes {
     }
 
     /// Adds a route for `prefix`. If several sessions have the prefix, the lowest rank wins.
-    pub fn insert_prefix(&mut self, prefix: IpNet, session: u32, rank: RoutePreference) {
+    pub(crate) fn insert_prefix(&mut self, prefix: IpNet, session: u32, rank: RoutePreference) {
         let new = RouteTarget { session, rank };
         match prefix.trunc() {
             IpNet::V4(net) => self.prefixes_v4.insert(net.prefix_len(), net.network().to_bits().into(), new),
@@ -225,7 +225,7 @@ impl Routes {
     }
 
     /// Removes the route of `session` for `prefix`. The session with the next rank takes over.
-    pub fn remove_prefix(&mut self, prefix: IpNet, session: u32) {
+    pub(crate) fn remove_prefix(&mut self, prefix: IpNet, session: u32) {
         match prefix.trunc() {
             IpNet::V4(net) => {
                 self.prefixes_v4.remove(net.prefix_len(), net.network().to_bits().into(), session)
@@ -288,7 +288,7 @@ impl Routes {
     }
 
     /// Returns whether a host route, or a prefix longer than `length`, matches `address`.
-    pub fn has_longer(&self, address: IpAddr, length: u8) -> bool {
+    pub(crate) fn has_longer(&self, address: IpAddr, length: u8) -> bool {
         match address {
             IpAddr::V4(address) => {
                 let bits = address.to_bits();

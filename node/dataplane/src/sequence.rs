@@ -25,7 +25,7 @@ pub const BLOCK: u64 = 4096;
 pub const ETHERNET_BLOCK: u64 = 1 << 18;
 
 /// Number of consecutive old sequence numbers after which the receiver resynchronises.
-pub const RESYNC_RUN: u8 = 5;
+pub(crate) const RESYNC_RUN: u8 = 5;
 
 /// The send sequence number (Ns) of one session.
 ///

@@ -28,7 +28,6 @@ use super::protect::ProtectedAddresses;
 use super::rate::{Direction, LimitAndBucket, RateLimit};
 use super::recursion_check::LocalEndpoints;
 use super::routes::Routes;
-use super::sequence::ReceiveSequence;
 use super::slab::NONE;
 use super::vrf::{PerVrf, VrfEntry, VrfId};
 
@@ -97,8 +96,6 @@ pub struct Session {
     pub bond: Option<BondMode>,
     /// See [`SessionEntry::magics`].
     pub magics: MagicNumbers,
-    /// Kept for compatibility. The packet path keeps the expected Ns in `shared`.
-    pub receive: ReceiveSequence,
     /// See [`SessionEntry::address`].
     pub address: Option<Ipv4Addr>,
     /// See [`SessionEntry::routes`].
@@ -312,7 +309,7 @@ impl ForwardingTable {
     }
 
     /// Mutable variant of [`ForwardingTable::session`].
-    pub fn session_mut(&mut self, index: u32) -> &mut Session {
+    pub(crate) fn session_mut(&mut self, index: u32) -> &mut Session {
         self.edit()
             .sessions
             .get_mut(index)
@@ -367,7 +364,7 @@ impl ForwardingTable {
     }
 
     /// Returns the routes of a VRF that has had a session.
-    pub fn routes_in(&self, vrf: VrfId) -> Option<&Routes> {
+    pub(crate) fn routes_in(&self, vrf: VrfId) -> Option<&Routes> {
         self.entries.routes.get(vrf).map(Arc::as_ref)
     }
 
@@ -392,7 +389,7 @@ impl ForwardingTable {
 
     /// Returns whether the session may use the source address `source` (S-99). If a subscriber's routed
     /// network contains another subscriber's address, only the latter may use it.
-    pub fn may_send_from(&self, session: &Session, source: IpAddr) -> bool {
+    pub(crate) fn may_send_from(&self, session: &Session, source: IpAddr) -> bool {
         if session.has_address(source) {
             return true;
         }
@@ -402,12 +399,12 @@ impl ForwardingTable {
     }
 
     /// Returns whether `address` is a local tunnel endpoint.
-    pub fn is_endpoint(&self, address: IpAddr) -> bool {
+    pub(crate) fn is_endpoint(&self, address: IpAddr) -> bool {
         self.entries.endpoints.has_address(address)
     }
 
     /// Whether we listen for L2TP at `port`.
-    pub fn is_listening(&self, port: u16) -> bool {
+    pub(crate) fn is_listening(&self, port: u16) -> bool {
         self.entries.endpoints.has_port(port)
     }
 

@@ -25,7 +25,7 @@ pub const PPP_IPV4: u16 = 0x0021;
 /// See [`PPP_IPV4`].
 pub const PPP_IPV6: u16 = 0x0057;
 /// PPP protocol number of MPPE-encrypted user data (RFC 3078 §3).
-pub const PPP_MPPE: u16 = 0x00fd;
+pub(crate) const PPP_MPPE: u16 = 0x00fd;
 
 /// Protocol numbers from this value up are control protocols (RFC 1661 §2).
 const PPP_FIRST_CONTROL: u16 = 0x8000;

@@ -1,7 +1,7 @@
 //! Builds the Debian package from the release binary and the files in `node/package`.
 
 mod layout;
-pub mod licences;
+pub(crate) mod licences;
 
 pub use layout::pages;
 
@@ -68,7 +68,7 @@ pub fn build(program: &Path, version: &str, dir: &Path) -> Result<PathBuf> {
 
 /// Returns the timestamp for reproducible builds, in Unix seconds: `SOURCE_DATE_EPOCH`, or else the time of
 /// the last commit.
-pub fn source_date_epoch(sources: &Path) -> Result<String> {
+pub(crate) fn source_date_epoch(sources: &Path) -> Result<String> {
     if let Ok(time) = std::env::var("SOURCE_DATE_EPOCH") {
         return Ok(time);
     }

@@ -27,7 +27,7 @@ use parser::{Setting, Settings};
 ///
 /// # Errors
 /// The file is not an accel-ppp configuration, or it includes too many files.
-pub fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<(), SourceError> {
+pub(crate) fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<(), SourceError> {
     let settings = Settings::read(files, draft)?;
     // accel-ppp does nothing without `[modules]`, so it identifies the format. Other programs use the other
     // section names too.

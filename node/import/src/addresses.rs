@@ -14,20 +14,20 @@ const PREFIX_LENGTH_MIN: u8 = 10;
 
 /// An inclusive address range from one line of the old configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Range {
+pub(crate) struct Range {
     pub first: Ipv4Addr,
     pub last: Ipv4Addr,
     pub origin: SourceLocation,
 }
 
 /// Parses `192.0.2.0/24` as the range from the given address to the end of its network.
-pub fn parse_cidr_range(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
+pub(crate) fn parse_cidr_range(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
     let net: Ipv4Net = text.parse().ok()?;
     Some((net.addr(), net.broadcast()))
 }
 
 /// Parses a range of the form `192.0.2.10-200`.
-pub fn parse_last_octet_range(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
+pub(crate) fn parse_last_octet_range(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
     let (first, last) = text.split_once('-')?;
     let (first, last): (Ipv4Addr, u8) = (first.parse().ok()?, last.parse().ok()?);
     let [a, b, c, d] = first.octets();
@@ -39,7 +39,7 @@ pub fn parse_last_octet_range(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
 ///
 /// `gateway` is never assigned either. A range that omits only the gateway, network and broadcast addresses
 /// becomes the whole network.
-pub fn prefixes(mut ranges: Vec<Range>, gateway: Option<Ipv4Addr>) -> (Vec<ValueWithOrigin>, u64) {
+pub(crate) fn prefixes(mut ranges: Vec<Range>, gateway: Option<Ipv4Addr>) -> (Vec<ValueWithOrigin>, u64) {
     ranges.sort_by_key(|range| (range.first, range.last));
     let mut joined: Vec<Range> = Vec::new();
     for range in ranges {

@@ -12,7 +12,7 @@ const ANY_SENDER: &str = "0.0.0.0/0";
 
 /// Writes `[coa]`, and a `[[coa_client]]` for each of `senders`. `None` allows any sender that has the
 /// secret.
-pub fn listen(
+pub(crate) fn listen(
     address: ValueWithOrigin,
     senders: Option<Vec<ValueWithOrigin>>,
     secret: &ValueWithOrigin,
@@ -43,7 +43,7 @@ pub fn listen(
 }
 
 /// Writes `[accounting] interim_interval`. Unless an interval is set, the old programs send no Interim-Updates.
-pub fn interim(seconds: Option<(u64, SourceLocation)>, draft: &mut DraftConfig) {
+pub(crate) fn interim(seconds: Option<(u64, SourceLocation)>, draft: &mut DraftConfig) {
     let Some((seconds, origin)) = seconds.filter(|(seconds, _)| *seconds > 0) else {
         let entry = draft.section("accounting").set("interim_interval", ValueWithOrigin::own("0s"));
         entry.remark("The old LNS had no interval for Interim-Updates.");

@@ -7,7 +7,7 @@ use super::notes::{ImportNote, NoteSeverity};
 use super::source::SourceLocation;
 
 /// The sections in output order. The flag is true for an array of tables.
-pub const SECTIONS: [(&str, bool); 18] = [
+pub(crate) const SECTIONS: [(&str, bool); 18] = [
     ("node", false),
     ("tun", false),
     ("l2tp", false),
@@ -30,7 +30,7 @@ pub const SECTIONS: [(&str, bool); 18] = [
 
 /// A value, or an element of a list.
 #[derive(Clone, Debug)]
-pub struct ValueWithOrigin {
+pub(crate) struct ValueWithOrigin {
     /// The TOML value.
     pub value: Value,
     /// The line in the old file. `None` for a value that the import generated, which is kept even if
@@ -40,7 +40,7 @@ pub struct ValueWithOrigin {
 
 /// The value of a key.
 #[derive(Clone, Debug)]
-pub enum ValueOrList {
+pub(crate) enum ValueOrList {
     /// `key = value`
     One(ValueWithOrigin),
     /// `key = [value, value]`
@@ -49,7 +49,7 @@ pub enum ValueOrList {
 
 /// A key with its setting.
 #[derive(Clone, Debug)]
-pub struct DraftKeyValue {
+pub(crate) struct DraftKeyValue {
     pub key: &'static str,
     pub setting: ValueOrList,
     /// A comment to write above the key.
@@ -58,7 +58,7 @@ pub struct DraftKeyValue {
 
 /// A TOML table: a `[section]`, or one element of a `[[section]]` array.
 #[derive(Clone, Debug)]
-pub struct DraftTable {
+pub(crate) struct DraftTable {
     /// The name of the section.
     pub section: &'static str,
     /// The keys, in the order in which they were set.
@@ -72,7 +72,7 @@ pub struct DraftTable {
 
 /// The configuration that is being built, and the notes on it.
 #[derive(Clone, Debug, Default)]
-pub struct DraftConfig {
+pub(crate) struct DraftConfig {
     /// The order matters only among the tables of one array.
     pub tables: Vec<DraftTable>,
     left: Vec<ImportNote>,
@@ -82,39 +82,39 @@ pub struct DraftConfig {
 
 impl ValueWithOrigin {
     /// Creates a value that comes from the old file.
-    pub fn new(value: impl Into<Value>, origin: SourceLocation) -> Self {
+    pub(crate) fn new(value: impl Into<Value>, origin: SourceLocation) -> Self {
         Self { value: value.into(), origin: Some(origin) }
     }
 
     /// Creates a value that the import generates, without a source line.
-    pub fn own(value: impl Into<Value>) -> Self {
+    pub(crate) fn own(value: impl Into<Value>) -> Self {
         Self { value: value.into(), origin: None }
     }
 }
 
 impl DraftTable {
     /// Creates an empty table.
-    pub fn new(section: &'static str, origin: Option<SourceLocation>) -> Self {
+    pub(crate) fn new(section: &'static str, origin: Option<SourceLocation>) -> Self {
         Self { section, entries: Vec::new(), origin, remark: None }
     }
 
     /// Sets a key, replacing any previous value.
-    pub fn set(&mut self, key: &'static str, item: ValueWithOrigin) -> &mut DraftKeyValue {
+    pub(crate) fn set(&mut self, key: &'static str, item: ValueWithOrigin) -> &mut DraftKeyValue {
         self.entry(key, ValueOrList::One(item))
     }
 
     /// Sets a key to a list.
-    pub fn list(&mut self, key: &'static str, items: Vec<ValueWithOrigin>) -> &mut DraftKeyValue {
+    pub(crate) fn list(&mut self, key: &'static str, items: Vec<ValueWithOrigin>) -> &mut DraftKeyValue {
         self.entry(key, ValueOrList::List(items))
     }
 
     /// Returns the entry for a key.
-    pub fn get(&self, key: &str) -> Option<&DraftKeyValue> {
+    pub(crate) fn get(&self, key: &str) -> Option<&DraftKeyValue> {
         self.entries.iter().find(|entry| entry.key == key)
     }
 
     /// Returns a key's value as a string.
-    pub fn text(&self, key: &str) -> Option<&str> {
+    pub(crate) fn text(&self, key: &str) -> Option<&str> {
         self.get(key)?.items().first()?.value.as_str()
     }
 
@@ -127,12 +127,12 @@ impl DraftTable {
 
 impl DraftKeyValue {
     /// Sets the comment above the key.
-    pub fn remark(&mut self, text: impl Into<String>) {
+    pub(crate) fn remark(&mut self, text: impl Into<String>) {
         self.remark = Some(text.into());
     }
 
     /// All values with their origins.
-    pub fn items(&self) -> &[ValueWithOrigin] {
+    pub(crate) fn items(&self) -> &[ValueWithOrigin] {
         match &self.setting {
             ValueOrList::One(item) => std::slice::from_ref(item),
             ValueOrList::List(items) => items,
@@ -142,7 +142,7 @@ impl DraftKeyValue {
 
 impl DraftConfig {
     /// Returns a section that occurs only once, and creates it if necessary.
-    pub fn section(&mut self, section: &'static str) -> &mut DraftTable {
+    pub(crate) fn section(&mut self, section: &'static str) -> &mut DraftTable {
         let index = self.tables.iter().position(|table| table.section == section);
         let index = index.unwrap_or_else(|| {
             self.tables.push(DraftTable::new(section, None));
@@ -152,46 +152,46 @@ impl DraftConfig {
     }
 
     /// Appends a table to an array of tables.
-    pub fn add(&mut self, table: DraftTable) {
+    pub(crate) fn add(&mut self, table: DraftTable) {
         self.tables.push(table);
     }
 
     /// The tables of a section in their order.
-    pub fn all(&self, section: &'static str) -> impl Iterator<Item = &DraftTable> {
+    pub(crate) fn all(&self, section: &'static str) -> impl Iterator<Item = &DraftTable> {
         self.tables.iter().filter(move |table| table.section == section)
     }
 
     /// Adds a note on a line that is not converted, or only in part, with no effect on subscribers or
     /// billing.
-    pub fn leave(&mut self, origin: SourceLocation, why: impl Into<String>) {
+    pub(crate) fn leave(&mut self, origin: SourceLocation, why: impl Into<String>) {
         let (kind, why) = (NoteSeverity::Unused, why.into());
         self.left.push(ImportNote { kind, origin, why });
     }
 
     /// Notes a difference that subscribers, RADIUS servers or billing can notice. These notes are shown first.
-    pub fn warn(&mut self, origin: SourceLocation, why: impl Into<String>) {
+    pub(crate) fn warn(&mut self, origin: SourceLocation, why: impl Into<String>) {
         let (kind, why) = (NoteSeverity::Change, why.into());
         self.left.push(ImportNote { kind, origin, why });
     }
 
     /// Returns the notes added so far.
-    pub fn left(&self) -> &[ImportNote] {
+    pub(crate) fn left(&self) -> &[ImportNote] {
         &self.left
     }
 
     /// Sorts the notes and removes duplicates.
-    pub fn sort_left(&mut self) {
+    pub(crate) fn sort_left(&mut self) {
         self.left.sort();
         self.left.dedup();
     }
 
     /// Consumes the draft and returns its notes.
-    pub fn into_left(self) -> Vec<ImportNote> {
+    pub(crate) fn into_left(self) -> Vec<ImportNote> {
         self.left
     }
 
     /// Lists the settings that must differ while the old LNS and Holdfast run side by side.
-    pub fn beside(&self) -> Vec<String> {
+    pub(crate) fn beside(&self) -> Vec<String> {
         let has = |section: &'static str, keys: &[&str]| {
             self.all(section).any(|table| keys.iter().any(|key| table.get(key).is_some()))
         };

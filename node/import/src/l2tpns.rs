@@ -56,7 +56,7 @@ struct BgpSettings {
 ///
 /// # Errors
 /// The file is not an l2tpns configuration.
-pub fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<(), SourceError> {
+pub(crate) fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<(), SourceError> {
     let lines = files.take_first();
     let mut commands = ParsedCommands::default();
     let mut understood = false;

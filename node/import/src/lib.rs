@@ -8,11 +8,11 @@
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
-pub mod accel_ppp;
+mod accel_ppp;
 mod addresses;
 mod coa_and_interim;
 mod draft;
-pub mod l2tpns;
+mod l2tpns;
 pub mod notes;
 pub mod source;
 #[cfg(test)]

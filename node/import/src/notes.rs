@@ -84,7 +84,7 @@ fn ranges(numbers: impl Iterator<Item = usize>) -> String {
 
 /// Truncates a name from the old file and replaces its control characters, so that it cannot control the
 /// terminal or end a comment.
-pub fn sanitize_name(text: &str) -> String {
+pub(crate) fn sanitize_name(text: &str) -> String {
     let end = text.floor_char_boundary(NAME_BYTES_MAX);
     let more = if end < text.len() { "..." } else { "" };
     replace_control_characters(&text[..end]) + more

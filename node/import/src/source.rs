@@ -3,9 +3,9 @@
 use std::fmt;
 
 /// The maximum size of one file, in bytes. 100,000 users take 10 MB.
-pub const FILE_BYTES_MAX: usize = 64 << 20;
+pub(crate) const FILE_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of files in one import, counting included files.
-pub const FILES_MAX: usize = 64;
+pub(crate) const FILES_MAX: usize = 64;
 
 /// The name and contents of an input file.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub struct SourceFile {
 }
 
 /// A callback that loads a file to which another file refers, or returns an error message.
-pub type FileLoader<'a> = dyn FnMut(&str) -> Result<SourceFile, String> + 'a;
+pub(crate) type FileLoader<'a> = dyn FnMut(&str) -> Result<SourceFile, String> + 'a;
 
 /// Why the input cannot be imported.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,12 +54,12 @@ pub struct SourceLocation {
 impl SourceLocation {
     /// Returns the origin for an option that the file does not set, so that the old LNS's default applied. It
     /// sorts after all lines.
-    pub fn default_of(what: impl Into<String>) -> Self {
+    pub(crate) fn default_of(what: impl Into<String>) -> Self {
         Self { file: usize::MAX, line: 0, what: what.into() }
     }
 
     /// Whether this stands for a default of the old LNS instead of a line. See [`Self::default_of`].
-    pub fn is_default(&self) -> bool {
+    pub(crate) fn is_default(&self) -> bool {
         self.line == 0
     }
 }
@@ -109,12 +109,12 @@ impl<'f, 'a> Files<'f, 'a> {
     }
 
     /// Takes the lines of the main file. Later calls return nothing.
-    pub fn take_first(&mut self) -> Vec<SourceLine> {
+    pub(crate) fn take_first(&mut self) -> Vec<SourceLine> {
         std::mem::take(&mut self.first)
     }
 
     /// Returns the name of the main file.
-    pub fn first_name(&self) -> &str {
+    pub(crate) fn first_name(&self) -> &str {
         &self.names[0]
     }
 
@@ -130,7 +130,7 @@ impl<'f, 'a> Files<'f, 'a> {
     }
 
     /// Returns the file names, by file index.
-    pub fn into_names(self) -> Vec<String> {
+    pub(crate) fn into_names(self) -> Vec<String> {
         self.names
     }
 

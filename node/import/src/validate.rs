@@ -48,7 +48,7 @@ enum RemovedSettings {
 
 /// Removes the imported values that fail validation. Returns the remaining errors, which only the user can
 /// fix.
-pub fn remove_rejected(
+pub(crate) fn remove_rejected(
     draft: &mut DraftConfig,
     format: SourceFormat,
     names: &[String],

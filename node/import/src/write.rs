@@ -34,7 +34,7 @@ const SECTION_COMMENTS: [(&str, &str); 17] = [
 ];
 
 /// Renders the whole file. `names` holds the names of the old files, by file index.
-pub fn file(draft: &DraftConfig, format: SourceFormat, names: &[String]) -> String {
+pub(crate) fn file(draft: &DraftConfig, format: SourceFormat, names: &[String]) -> String {
     let mut text = format!(
         "# Holdfast, an L2TP Network Server. Imported from {} ({}). The comment after a value names its \
          source line.\n\

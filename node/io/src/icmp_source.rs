@@ -17,7 +17,7 @@ const DISCARD_PORT: u16 = 9;
 
 /// The local IPv4 addresses that the kernel accepts as the source of a packet from the TUN device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum AcceptedSources {
+pub(crate) enum AcceptedSources {
     /// No local address.
     #[default]
     Nothing,
@@ -30,7 +30,7 @@ pub enum AcceptedSources {
 impl AcceptedSources {
     /// Enables `accept_local` on a new device, and returns the sources that the kernel then accepts. The
     /// sysctls may be read-only in a container.
-    pub fn by_device(name: &str) -> Self {
+    pub(crate) fn by_device(name: &str) -> Self {
         let setting = |interface: &str, key: &str| format!("/proc/sys/net/ipv4/conf/{interface}/{key}");
         // This has no effect if `send_redirects` is enabled for "all". The packet threads then drop the
         // kernel's redirects.
@@ -57,7 +57,7 @@ impl AcceptedSources {
 
     /// Returns the source address for an ICMP error to `to` that is written to the TUN device, whose address
     /// is `device`. Returns `None` if the kernel would accept no local address.
-    pub fn source_for(self, to: IpAddr, device: Ipv4Addr) -> Option<IpAddr> {
+    pub(crate) fn source_for(self, to: IpAddr, device: Ipv4Addr) -> Option<IpAddr> {
         match (self, to) {
             (Self::Nothing, IpAddr::V4(_)) => None,
             (Self::Device, IpAddr::V4(_)) => Some(device.into()),
@@ -67,7 +67,7 @@ impl AcceptedSources {
 }
 
 /// Returns the source address that the kernel would select for `to`, unless it is link-local.
-pub fn source_address_for(to: IpAddr) -> Option<IpAddr> {
+pub(crate) fn source_address_for(to: IpAddr) -> Option<IpAddr> {
     let any: IpAddr = match to {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),

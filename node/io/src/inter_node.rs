@@ -33,7 +33,7 @@ use super::mailbox::MailboxSender;
 
 /// Maximum packets per second that a packet thread sends over the TLS connections, which Raft also uses. The
 /// excess is dropped and counted as `pass_full`.
-pub const STREAM_PACKETS_PER_SECOND: u32 = 5_000;
+pub(crate) const STREAM_PACKETS_PER_SECOND: u32 = 5_000;
 
 /// The most packet threads that a node can have.
 const LANES_MAX: usize = 256;

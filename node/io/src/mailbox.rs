@@ -19,16 +19,16 @@ use super::wake::WakeSignal;
 
 /// Capacity of a shard's queue of private table updates. A shard that stays further behind gets the whole state
 /// instead.
-pub const UPDATE_CAPACITY: usize = 16_384;
+pub(crate) const UPDATE_CAPACITY: usize = 16_384;
 /// Capacity of a shard's queue of outgoing control and PPP messages. Further messages are rejected.
-pub const OUTGOING_CAPACITY: usize = 8192;
+pub(crate) const OUTGOING_CAPACITY: usize = 8192;
 /// Capacity of a shard's queue of datagram batches from other shards. Further datagrams are dropped and
 /// counted.
-pub const HAND_OVER_CAPACITY: usize = 1024;
+pub(crate) const HAND_OVER_CAPACITY: usize = 1024;
 
 /// Capacity of a shard's queue of packet batches from other nodes or shards, for sessions whose packets only
 /// this shard may send (anchored sessions). Further packets are dropped and counted.
-pub const PASSED_CAPACITY: usize = 1024;
+pub(crate) const PASSED_CAPACITY: usize = 1024;
 
 /// A message that the control plane wants sent.
 #[derive(Debug)]

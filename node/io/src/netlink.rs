@@ -27,22 +27,23 @@ use std::time::Duration;
 use ipnet::IpNet;
 use socket2::{Domain, Protocol, Socket, Type};
 
-pub use addresses::InterfaceAddress;
-pub use firewall::HostFirewall;
-pub use links::{Bond, Link, Vlan};
-pub use neighbours::Neighbour;
+pub(crate) use addresses::InterfaceAddress;
+pub(crate) use links::Bond;
+pub use links::{Link, Vlan};
+pub(crate) use neighbours::Neighbour;
 pub(crate) use nftables::{NESTED, attributes};
 pub use notrack::NotrackTable;
 pub use port_guard::guard_ports;
 pub use port_unreachable::suppress_port_unreachable;
+pub(crate) use route_lookup::Hop;
 pub(crate) use route_lookup::attribute;
-pub use route_lookup::{Hop, INTERNET, INTERNET6, MatchedRoute};
+pub use route_lookup::{INTERNET, INTERNET6, MatchedRoute};
 pub(crate) use routing_rules::{DropRule, Dropped, ISOLATION_PRIORITY, RoutingRule};
 pub(crate) use vrf_icmp_filter::VrfIcmpFilter;
 
 /// The `rtm_protocol` value of Holdfast's routes, by which BIRD recognizes them. Neither the kernel nor
 /// iproute2 assigns this value.
-pub const ROUTE_PROTOCOL: u8 = 171;
+pub(crate) const ROUTE_PROTOCOL: u8 = 171;
 /// Size of `struct nlmsghdr` in bytes.
 const HEADER: usize = 16;
 /// The kernel replies within the system call that sends the request, so a reply that takes this long will
@@ -115,7 +116,7 @@ impl Netlink {
     ///
     /// # Errors
     /// The kernel rejected the request.
-    pub fn add_address(&mut self, interface: u32, address: IpAddr) -> io::Result<()> {
+    pub(crate) fn add_address(&mut self, interface: u32, address: IpAddr) -> io::Result<()> {
         let flags = libc::NLM_F_CREATE | libc::NLM_F_REPLACE;
         let mut request = NetlinkRequest::new(libc::RTM_NEWADDR, flags);
         let length = IpNet::from(address).prefix_len();
@@ -132,7 +133,7 @@ impl Netlink {
     ///
     /// # Errors
     /// ENETDOWN or ENETUNREACH while the link is down.
-    pub fn add_route(&mut self, route: &Route) -> io::Result<()> {
+    pub(crate) fn add_route(&mut self, route: &Route) -> io::Result<()> {
         self.execute(route_request(libc::RTM_NEWROUTE, libc::NLM_F_CREATE | libc::NLM_F_REPLACE, route))
     }
 
@@ -140,7 +141,7 @@ impl Netlink {
     ///
     /// # Errors
     /// EEXIST if a route of any origin has the same destination and metric.
-    pub fn add_new_route(&mut self, route: &Route) -> io::Result<()> {
+    pub(crate) fn add_new_route(&mut self, route: &Route) -> io::Result<()> {
         self.execute(route_request(libc::RTM_NEWROUTE, libc::NLM_F_CREATE | libc::NLM_F_EXCL, route))
     }
 
@@ -148,7 +149,7 @@ impl Netlink {
     ///
     /// # Errors
     /// The kernel rejected the request.
-    pub fn remove_route(&mut self, route: &Route) -> io::Result<()> {
+    pub(crate) fn remove_route(&mut self, route: &Route) -> io::Result<()> {
         match self.execute(route_request(libc::RTM_DELROUTE, 0, route)) {
             Err(error) if matches!(error.raw_os_error(), Some(libc::ESRCH | libc::ENODEV)) => Ok(()),
             outcome => outcome,

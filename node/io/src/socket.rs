@@ -79,7 +79,7 @@ pub enum SocketError {
 
 /// One socket of one shard.
 #[derive(Debug)]
-pub struct ShardSocket {
+pub(crate) struct ShardSocket {
     /// The listen address, which may be a wildcard. A raw socket for L2TPv3 over IP has port 0.
     pub address: SocketAddr,
     socket: Socket,

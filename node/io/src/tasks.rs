@@ -129,7 +129,7 @@ impl Task {
     }
 
     /// Runs work whose state only a new process can rebuild. A panic completes [`fatal_failure`].
-    pub fn run_or_stop_node(self, work: impl FnOnce()) {
+    pub(crate) fn run_or_stop_node(self, work: impl FnOnce()) {
         if self.catch(work).is_none() {
             // A node that is already stopping needs no second reason.
             let _ = FATAL_FAILURE.set(self.name);

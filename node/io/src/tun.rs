@@ -27,7 +27,8 @@ use super::icmp_source::AcceptedSources;
 use super::netlink::{Netlink, Route};
 use super::process::crash_signal::CrashSignal;
 
-pub use offload::EnabledOffloads;
+#[cfg(test)]
+pub(crate) use offload::EnabledOffloads;
 pub(crate) use queue::TunQueue;
 pub(crate) use uring_writes::{MIN_RING_WRITES, UringWriter, WriteCounts};
 
@@ -37,7 +38,7 @@ const CLONE_DEVICE: &str = "/dev/net/tun";
 pub const QUEUES_MAX: usize = 256;
 
 /// Valid MTUs of the device in bytes, from the minimum in RFC 791 §3.2 to the limit of a packet buffer.
-pub const MTU_RANGE: std::ops::RangeInclusive<u16> = 68..=9000;
+pub(crate) const MTU_RANGE: std::ops::RangeInclusive<u16> = 68..=9000;
 
 /// Metric of the IPv6 routes to the device. It must be below 32, the metric of the fallback routes that BIRD
 /// keeps in the same table for when the device is gone. The kernel would treat 0 as 1024.
@@ -266,7 +267,7 @@ impl TunInterfaceHandle {
     ///
     /// # Errors
     /// The netlink request failed or timed out.
-    pub fn left_routes(&self, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
+    pub(crate) fn left_routes(&self, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
         match self.is_adopted {
             true => Netlink::open()?.our_routes(self.index, table),
             false => Ok(Vec::new()),

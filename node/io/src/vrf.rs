@@ -9,7 +9,8 @@ mod tap;
 
 use holdfast_config::{Config, VrfConfig};
 
-pub use host::{HostVrf, HostVrfs, VrfHost, VrfInterface};
+pub(crate) use host::VrfInterface;
+pub use host::{HostVrf, HostVrfs, VrfHost};
 pub use host_check::host_faults;
 pub use routes::VrfRoutes;
 pub(crate) use tap::TapQueue;

@@ -32,7 +32,7 @@ pub(crate) use rings::{RING_PACKETS, RingBufferReader, RingPacket};
 pub use status::FastPathStatus;
 use transmit_queues::QueueWarnings;
 use trunks::TrunkBpfMaps;
-pub use trunks::UsableTrunk;
+pub(crate) use trunks::UsableTrunk;
 use update_queue::UpdateQueue;
 
 use holdfast_dataplane::ledger::CacheLine;
@@ -46,7 +46,8 @@ use super::packet_capture::PacketCapture;
 use super::process::host;
 use crate::tasks::Task;
 use program::XdpProgram;
-pub use program::{FastPathError, OUTCOMES, SharedBpfMaps, XdpPacketCounters, wait_for_packets};
+pub(crate) use program::{FastPathError, SharedBpfMaps};
+pub use program::{OUTCOMES, XdpPacketCounters, wait_for_packets};
 
 mod active_addresses;
 mod arp_probe;
@@ -340,7 +341,7 @@ impl FastPath {
 
     /// Sets the trunks (local interfaces of Ethernet pseudowires) that the XDP program may use: those on
     /// which the slow path can serve every pseudowire.
-    pub fn note_trunks(&self, usable: Vec<UsableTrunk>) {
+    pub(crate) fn note_trunks(&self, usable: Vec<UsableTrunk>) {
         *self.shared.usable_trunks.lock() = usable;
         self.wake();
     }

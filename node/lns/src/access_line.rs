@@ -40,7 +40,7 @@ fn valid_lengths(attribute: u16) -> Option<RangeInclusive<usize>> {
 }
 
 /// Extracts the access line attributes from an ICRQ, skipping duplicates and values of invalid length.
-pub fn from_icrq(icrq: &Icrq) -> Vec<LineAttribute> {
+pub(crate) fn from_icrq(icrq: &Icrq) -> Vec<LineAttribute> {
     let mut line: Vec<LineAttribute> = Vec::new();
     let of_lines = icrq.vendor_avps.iter().filter(|avp| avp.vendor == VENDOR_ADSL_FORUM);
     for avp in of_lines {

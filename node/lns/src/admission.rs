@@ -18,7 +18,7 @@ use crate::token_bucket::TokenBucket;
 use sccrq_queue::{PendingSccrq, SccrqQueue};
 
 /// Number of tracked source addresses at which idle sources are evicted.
-pub const MAX_TRACKED_SOURCES: usize = 4096;
+pub(crate) const MAX_TRACKED_SOURCES: usize = 4096;
 
 /// Maximum replies per second to requests from addresses that no LAC profile allows.
 const UNKNOWN_SOURCE_REPLIES_PER_SECOND: u32 = 100;

@@ -32,7 +32,7 @@ impl CoaRequestId {
 
 /// Whether a session has already applied a CoA request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplayCheck {
+pub(crate) enum ReplayCheck {
     /// The request has not been applied yet.
     New,
     /// The request has already been applied.
@@ -43,7 +43,7 @@ pub enum ReplayCheck {
 }
 
 /// Checks a request against the history in the session's row.
-pub fn check_replay(row: &SessionRow, mark: CoaRequestId) -> ReplayCheck {
+pub(crate) fn check_replay(row: &SessionRow, mark: CoaRequestId) -> ReplayCheck {
     let Some(history) = &row.orders else {
         return ReplayCheck::New;
     };
@@ -60,7 +60,7 @@ pub fn check_replay(row: &SessionRow, mark: CoaRequestId) -> ReplayCheck {
 
 /// Records an applied request in the row. If the history is full, evicts the request with the oldest
 /// timestamp.
-pub fn record_applied(row: &mut SessionRow, mark: CoaRequestId) {
+pub(crate) fn record_applied(row: &mut SessionRow, mark: CoaRequestId) {
     let history = row.orders.get_or_insert_with(Orders::default);
     history.followed.push(FollowedOrder { made_at: mark.made_at, signature: mark.signature });
     while history.followed.len() > REPLAY_HISTORY_MAX {

@@ -12,14 +12,14 @@ use holdfast_ppp::frame::Frame;
 use holdfast_protocol::{Group, SessionIds};
 
 /// Maximum number of sessions with buffered frames. Frames of further sessions are dropped.
-pub const EARLY_SESSIONS_MAX: usize = 4096;
+pub(crate) const EARLY_SESSIONS_MAX: usize = 4096;
 
 /// Maximum buffered frames per session. If the LAC has negotiated LCP, the client may start IPCP and IPV6CP
 /// at the same time.
-pub const EARLY_FRAMES_PER_SESSION: usize = 4;
+pub(crate) const EARLY_FRAMES_PER_SESSION: usize = 4;
 
 /// Maximum age of a buffered frame in milliseconds. By then the client has retransmitted it (RFC 1661 §4.6).
-pub const EARLY_FRAME_MAX_AGE_MS: u64 = 3_000;
+pub(crate) const EARLY_FRAME_MAX_AGE_MS: u64 = 3_000;
 
 /// Minimum interval between scans of a full buffer for expired frames, so that not every rejected frame
 /// causes a scan.

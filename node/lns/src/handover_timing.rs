@@ -13,7 +13,7 @@ use std::time::Duration;
 use holdfast_protocol::Group;
 
 /// The longest time for which a new call is held.
-pub const CALL_HOLD_TIME: Duration = Duration::from_secs(1);
+pub(crate) const CALL_HOLD_TIME: Duration = Duration::from_secs(1);
 
 /// How long work in progress may take to finish.
 pub const FINISH_TIMEOUT: Duration = Duration::from_secs(3);

@@ -12,7 +12,7 @@
 mod counter;
 pub mod dhcp6;
 mod packet;
-pub mod ra;
+pub(crate) mod ra;
 mod site_prefix_request;
 
 use std::net::Ipv6Addr;
@@ -30,7 +30,7 @@ use super::entropy::SeededRng;
 use super::rows;
 
 pub use counter::Ipv6Counter;
-pub use site_prefix_request::PrefixDelegationClient;
+pub(crate) use site_prefix_request::PrefixDelegationClient;
 
 /// The minimum MTU of an IPv6 link, in bytes (RFC 8200 §5).
 pub const MIN_MTU: u16 = 1280;
@@ -40,14 +40,14 @@ const DNS_SERVERS_MAX: usize = 8;
 
 /// Sends Router Advertisements and answers DHCPv6 for one subscriber.
 #[derive(Debug)]
-pub struct Ipv6Services {
+pub(crate) struct Ipv6Services {
     schedule: AdvertisementTimer,
     carried: u16,
 }
 
 /// The result of handling a packet or timeout.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Ipv6Output {
+pub(crate) struct Ipv6Output {
     /// A PPP frame for the subscriber.
     pub frame: Option<Vec<u8>>,
     /// A counter to increment.
@@ -56,23 +56,29 @@ pub struct Ipv6Output {
 
 impl Ipv6Services {
     /// Starts the services on a link whose IPV6CP has just opened.
-    pub fn begin(now: Duration, seed: impl Into<Seed>) -> Self {
+    pub(crate) fn begin(now: Duration, seed: impl Into<Seed>) -> Self {
         Self { schedule: AdvertisementTimer::begin(now, SeededRng::new(seed)), carried: u16::MAX }
     }
 
     /// Resumes the services after a restart or failover, on a link whose IPV6CP was already open.
-    pub fn go_on(now: Duration, seed: impl Into<Seed>) -> Self {
+    pub(crate) fn go_on(now: Duration, seed: impl Into<Seed>) -> Self {
         Self { schedule: AdvertisementTimer::go_on(now, SeededRng::new(seed)), carried: u16::MAX }
     }
 
     /// Sets the size in bytes of the largest packet that this node can send to the subscriber.
-    pub fn set_carried(&mut self, octets: u16) {
+    pub(crate) fn set_carried(&mut self, octets: u16) {
         self.carried = octets;
     }
 
     /// Handles an IPv6 packet addressed to the LNS. `ppp` is the session's row, and `duid` identifies this
     /// DHCPv6 server.
-    pub fn handle_packet(&mut self, now: Duration, ppp: &PppRow, duid: Duid, octets: &[u8]) -> Ipv6Output {
+    pub(crate) fn handle_packet(
+        &mut self,
+        now: Duration,
+        ppp: &PppRow,
+        duid: Duid,
+        octets: &[u8],
+    ) -> Ipv6Output {
         match packet::parse(octets) {
             None | Some(ReceivedPacket::Answer(_)) => Ipv6Output::count(Ipv6Counter::Ipv6Malformed),
             Some(ReceivedPacket::RouterSolicitation) => {
@@ -99,7 +105,7 @@ impl Ipv6Services {
     }
 
     /// Returns a Router Advertisement if one is due.
-    pub fn handle_timeout(&mut self, now: Duration, ppp: &PppRow) -> Ipv6Output {
+    pub(crate) fn handle_timeout(&mut self, now: Duration, ppp: &PppRow) -> Ipv6Output {
         if !self.schedule.handle_timeout(now) {
             return Ipv6Output::default();
         }
@@ -118,7 +124,7 @@ impl Ipv6Services {
     }
 
     /// Returns when [`Self::handle_timeout`] must be called next.
-    pub fn poll_timeout(&self) -> Duration {
+    pub(crate) fn poll_timeout(&self) -> Duration {
         self.schedule.next()
     }
 }

@@ -20,7 +20,7 @@ pub mod hold_down_transfer;
 pub mod ipv6;
 pub mod line_percent_and_overhead;
 pub mod line_silence;
-pub mod proposals;
+mod proposals;
 pub mod reason;
 pub mod ride_through;
 pub mod rows;

@@ -15,14 +15,14 @@ use holdfast_planted_bugs::{Bug, is_planted};
 
 /// The minimum time before an unanswered proposal is resubmitted. It doubles with each try up to
 /// [`RESUBMIT_CAP`], so that resubmissions do not overload a slow disk.
-pub const RESUBMIT_AFTER: Duration = Duration::from_millis(100);
+pub(crate) const RESUBMIT_AFTER: Duration = Duration::from_millis(100);
 
 /// The longest wait between two tries.
-pub const RESUBMIT_CAP: Duration = Duration::from_millis(3200);
+pub(crate) const RESUBMIT_CAP: Duration = Duration::from_millis(3200);
 
 /// A change, its revision, and what to do once it is accepted.
 #[derive(Debug)]
-pub struct InFlightProposal<C, A> {
+pub(crate) struct InFlightProposal<C, A> {
     /// The tunnel's revision after this change.
     pub revision: u64,
     /// The proposed change. It is resubmitted unmodified.
@@ -34,7 +34,7 @@ pub struct InFlightProposal<C, A> {
 
 /// The changes of one tunnel that the table has not answered yet, in order of revision.
 #[derive(Debug)]
-pub struct PendingProposals<C, A> {
+pub(crate) struct PendingProposals<C, A> {
     in_flight: VecDeque<InFlightProposal<C, A>>,
     revision: u64,
     resubmit_at: Option<Duration>,
@@ -45,7 +45,7 @@ pub struct PendingProposals<C, A> {
 
 impl<C, A> PendingProposals<C, A> {
     /// Creates an empty queue for a row at `revision`.
-    pub fn new(revision: u64) -> Self {
+    pub(crate) fn new(revision: u64) -> Self {
         Self {
             in_flight: VecDeque::new(),
             revision,
@@ -56,12 +56,12 @@ impl<C, A> PendingProposals<C, A> {
     }
 
     /// Returns the most recent known commit latency.
-    pub fn table_took(&self) -> Duration {
+    pub(crate) fn table_took(&self) -> Duration {
         self.commit_latency
     }
 
     /// Sets the commit latency that another tunnel has just measured.
-    pub fn set_table_took(&mut self, latency: Duration) {
+    pub(crate) fn set_table_took(&mut self, latency: Duration) {
         self.commit_latency = latency;
         if self.in_flight.is_empty() {
             self.wait = self.resubmit_timeout();
@@ -73,12 +73,12 @@ impl<C, A> PendingProposals<C, A> {
     }
 
     /// The revision that the next change has to carry.
-    pub fn next_revision(&self) -> u64 {
+    pub(crate) fn next_revision(&self) -> u64 {
         self.revision + 1
     }
 
     /// Records a change that is being proposed now. `change` must carry [`Self::next_revision`].
-    pub fn push(&mut self, now: Duration, change: C, on_accept: A) {
+    pub(crate) fn push(&mut self, now: Duration, change: C, on_accept: A) {
         self.revision += 1;
         self.in_flight.push_back(InFlightProposal {
             revision: self.revision,
@@ -93,7 +93,7 @@ impl<C, A> PendingProposals<C, A> {
 
     /// Removes and returns the oldest change that the accepted `revision` covers. Call repeatedly until it
     /// returns `None`.
-    pub fn pop_accepted(&mut self, now: Duration, revision: u64) -> Option<InFlightProposal<C, A>> {
+    pub(crate) fn pop_accepted(&mut self, now: Duration, revision: u64) -> Option<InFlightProposal<C, A>> {
         if self.in_flight.front()?.revision > revision {
             return None;
         }
@@ -106,19 +106,19 @@ impl<C, A> PendingProposals<C, A> {
 
     /// Returns all unanswered changes for modification, after their earlier proposals have become invalid.
     /// The caller must resubmit them now.
-    pub fn renew(&mut self, now: Duration) -> impl Iterator<Item = &mut InFlightProposal<C, A>> {
+    pub(crate) fn renew(&mut self, now: Duration) -> impl Iterator<Item = &mut InFlightProposal<C, A>> {
         self.wait = self.resubmit_timeout();
         self.resubmit_at = (!self.in_flight.is_empty()).then(|| now + self.wait);
         self.in_flight.iter_mut()
     }
 
     /// When unanswered changes have to be sent again.
-    pub fn poll_timeout(&self) -> Option<Duration> {
+    pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         self.resubmit_at
     }
 
     /// All unanswered changes, in order, if it is time to send them again.
-    pub fn due(&mut self, now: Duration) -> impl Iterator<Item = &InFlightProposal<C, A>> {
+    pub(crate) fn due(&mut self, now: Duration) -> impl Iterator<Item = &InFlightProposal<C, A>> {
         let due = self.resubmit_at.is_some_and(|at| at <= now);
         if due {
             self.wait = (self.wait * 2).min(RESUBMIT_CAP);
@@ -129,22 +129,22 @@ impl<C, A> PendingProposals<C, A> {
     }
 
     /// All unanswered changes, in order.
-    pub fn changes(&self) -> impl DoubleEndedIterator<Item = &C> {
+    pub(crate) fn changes(&self) -> impl DoubleEndedIterator<Item = &C> {
         self.in_flight.iter().map(|in_flight| &in_flight.change)
     }
 
     /// Returns the held actions of each unanswered change, in order.
-    pub fn pending(&self) -> impl Iterator<Item = &A> {
+    pub(crate) fn pending(&self) -> impl Iterator<Item = &A> {
         self.in_flight.iter().map(|in_flight| &in_flight.on_accept)
     }
 
     /// How many changes the table has not answered.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.in_flight.len()
     }
 
     /// Whether every change has been answered.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.in_flight.is_empty()
     }
 }

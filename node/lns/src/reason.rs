@@ -14,7 +14,7 @@ use holdfast_protocol::{CallEnd, CloseReason};
 use super::terminate_cause;
 
 /// Maximum length in bytes of a reason's detail text, which may come from a peer.
-pub const DETAIL_MAX: usize = 256;
+pub(crate) const DETAIL_MAX: usize = 256;
 /// Maximum length of a user name in bytes.
 const USER_MAX: usize = 253;
 
@@ -147,7 +147,7 @@ const fn ncp_name(ncp: Ncp) -> &'static str {
 }
 
 /// Converts the cause with which a site-to-site PPP link ended into a reason.
-pub fn of_site_link(cause: Cause) -> Reason {
+pub(crate) fn of_site_link(cause: Cause) -> Reason {
     let reason = of_link(cause);
     let why = match reason.why() {
         Why::Silent | Why::NoPpp => Why::SiteSilent,
@@ -178,7 +178,7 @@ pub fn of_call(end: &CallEnd, was_connected: bool) -> Reason {
 }
 
 /// Builds the reason for a site-to-site call that the peer or the L2TP layer ended.
-pub fn of_site_call(end: &CallEnd) -> Reason {
+pub(crate) fn of_site_call(end: &CallEnd) -> Reason {
     let mut reason = of_call(end, true);
     if matches!(reason.why(), Why::LacCleared | Why::LineLost) {
         reason.why = Why::SiteCleared.into();
@@ -187,7 +187,7 @@ pub fn of_site_call(end: &CallEnd) -> Reason {
 }
 
 /// Builds the reason for an outgoing call to a site that ended before its OCCN.
-pub fn of_unanswered_call(end: &CallEnd) -> Reason {
+pub(crate) fn of_unanswered_call(end: &CallEnd) -> Reason {
     let cdn = match end {
         CallEnd::Peer(Some(cdn)) => cdn,
         CallEnd::Local(result) if result.result == call_result::NOT_ESTABLISHED_IN_TIME => {
@@ -221,7 +221,7 @@ pub fn of_tunnel(end: &CloseReason, own: Reason) -> Reason {
 }
 
 /// The message sent when a site-to-site tunnel is closed because it is redundant.
-pub const REDUNDANT_LINK_TEXT: &str = "another line does the work";
+pub(crate) const REDUNDANT_LINK_TEXT: &str = "another line does the work";
 
 /// Builds the reason for an outbound tunnel that never opened, from the close reason in its row.
 pub fn of_unopened_tunnel(detail: Option<&CloseReasonRow>) -> Reason {

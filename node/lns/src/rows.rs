@@ -127,7 +127,7 @@ fn call_snapshot(row: &SessionRow, now: Now, connect_timeout: Duration) -> Optio
 }
 
 /// A tunnel's first row, from a connection that has just queued its SCCRP.
-pub fn first_tunnel_row(connection: &Connection, now: Now) -> TunnelRow {
+pub(crate) fn first_tunnel_row(connection: &Connection, now: Now) -> TunnelRow {
     let snapshot = connection.snapshot();
     let left = snapshot.deadline.map_or(0, |deadline| {
         u64::try_from(deadline.saturating_sub(now.monotonic).as_millis()).unwrap_or(u64::MAX)
@@ -207,7 +207,7 @@ pub fn close_reason(reason: &CloseReason) -> CloseReasonRow {
 }
 
 /// Builds a session's first row from its ICRQ.
-pub fn session_from_icrq(
+pub(crate) fn session_from_icrq(
     tunnel: TunnelId,
     session: SessionId,
     icrq: &Icrq,
@@ -235,7 +235,7 @@ pub fn session_from_icrq(
 
 /// Adds the ICCN's values to the row. The LAC never resends an acknowledged ICCN, so everything is stored
 /// except the proxy AVPs, which contain passwords.
-pub fn add_iccn(row: &mut SessionRow, iccn: &Iccn) {
+pub(crate) fn add_iccn(row: &mut SessionRow, iccn: &Iccn) {
     row.state = SessionState::Connected.into();
     row.tx_speed = u64::from(iccn.tx_speed);
     row.rx_speed = u64::from(iccn.rx_speed.unwrap_or(iccn.tx_speed));
@@ -411,7 +411,7 @@ pub fn auth_method(number: u32) -> Option<AuthMethod> {
 }
 
 /// Converts the ICCN's proxy LCP and authentication AVPs to the `ppp` crate's type.
-pub fn ppp_proxy(proxy: &holdfast_protocol::message::Proxy) -> holdfast_ppp::Proxy {
+pub(crate) fn ppp_proxy(proxy: &holdfast_protocol::message::Proxy) -> holdfast_ppp::Proxy {
     holdfast_ppp::Proxy {
         initial_received: proxy.initial_received_confreq.clone(),
         last_sent: proxy.last_sent_confreq.clone(),

@@ -8,7 +8,7 @@ use holdfast_protocol::{CallEnd, CloseReason};
 /// The subscriber hung up.
 pub const USER_REQUEST: u32 = 1;
 /// The LAC or the line went away.
-pub const LOST_CARRIER: u32 = 2;
+pub(crate) const LOST_CARRIER: u32 = 2;
 /// The LAC takes its tunnel down.
 pub const LOST_SERVICE: u32 = 3;
 /// The idle timeout expired.
@@ -18,7 +18,7 @@ pub const SESSION_TIMEOUT: u32 = 5;
 /// An operator ended the session.
 pub const ADMIN_RESET: u32 = 6;
 /// The line, or the LAC's end of the call, is faulty.
-pub const PORT_ERROR: u32 = 8;
+pub(crate) const PORT_ERROR: u32 = 8;
 /// The LNS is being shut down permanently.
 pub const NAS_REBOOT: u32 = 11;
 /// PPP failed.
@@ -26,7 +26,7 @@ pub const SERVICE_UNAVAILABLE: u32 = 15;
 /// An internal error occurred.
 pub const NAS_ERROR: u32 = 9;
 /// The subscriber failed authentication or PPP negotiation.
-pub const USER_ERROR: u32 = 17;
+pub(crate) const USER_ERROR: u32 = 17;
 
 /// Returns the cause for a call that the peer or the L2TP layer ended.
 pub fn of_call(end: &CallEnd) -> u32 {

@@ -23,7 +23,7 @@ impl TokenBucket {
     }
 
     /// Takes a token if one is available, from a bucket that holds one second of its rate.
-    pub fn allows_rate(&mut self, now: Duration, per_second: u32) -> bool {
+    pub(crate) fn allows_rate(&mut self, now: Duration, per_second: u32) -> bool {
         let interval = Duration::from_secs(1) / per_second.max(1);
         self.take(now, per_second, interval).is_ok()
     }

@@ -33,7 +33,7 @@ mod timeline;
 pub mod types;
 mod unverified;
 mod vrf;
-pub mod why_report;
+pub(crate) mod why_report;
 
 pub use address_history::{HolderReport, Tenure};
 pub use aggregate::{AggregateStatus, AggregateUse, SessionAggregate};
@@ -67,7 +67,7 @@ pub use types::{
     ApiError, ErrorCode, FastPathStatus, InjectedFault, IpsecStatus, LineLimit, Page, PoolStatus,
     PrefixPoolStatus, RadiusStatus, ReloadReport, Reply, ReportedSessionKind, Request, SessionInfo,
     ShardStatus, StateCount, StatusReport, TableStatus, TunStatus, TunnelInfo, TunnelIpsec,
-    TunnelOrSessionId, VERSION, VersionedRequest,
+    TunnelOrSessionId, VERSION,
 };
 pub use unverified::UnverifiedLogin;
 pub use vrf::VrfStatus;

@@ -15,8 +15,7 @@ pub mod walled_garden;
 pub use drop_times::SessionDropSamples;
 pub use realm_filter::RealmFilter;
 pub use search_index::{
-    BlockBloomFilters, BlockBloomFiltersBuilder, CallBloomFilters, IndexQuery, RecordPrefilter,
-    SearchTermHash,
+    BlockBloomFilters, BlockBloomFiltersBuilder, CallBloomFilters, RecordPrefilter, SearchTermHash,
 };
 pub use subscriber_match::{
     AccessLineIds, MatchQuality, SearchableCallFields, SubscriberKey, SubscriberQuery, is_same_user,

@@ -55,7 +55,7 @@ struct Monitor {
 }
 
 /// Runs until the node stops. Spawn it as a task.
-pub async fn run(node: Arc<NodeHandles>, timeline: Arc<Timeline>) {
+pub(crate) async fn run(node: Arc<NodeHandles>, timeline: Arc<Timeline>) {
     let mut monitor = Monitor::new(node.clone());
     let mut began = clock::since_boot();
     loop {

@@ -24,4 +24,5 @@ mod writer;
 pub use disk::HistoryFiles;
 pub use record::CallRecord;
 pub use search::{HistoryReader, MatchingCalls};
-pub use writer::{CallEvent, CallHistory, expire, prune_periodically};
+pub(crate) use writer::prune_periodically;
+pub use writer::{CallEvent, CallHistory, expire};

@@ -4,7 +4,7 @@
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 pub mod background;
-pub mod backup_lines;
+mod backup_lines;
 pub mod history;
 pub mod http;
 pub mod quality;

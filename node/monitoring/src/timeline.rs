@@ -42,10 +42,10 @@ use holdfast_telemetry::names;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-pub use self::entry::EventId;
+pub(crate) use self::entry::EventId;
 use self::entry::{Content, Entry};
 pub use self::observer::ProblemRecorder;
-pub use self::problems::dismissal;
+pub(crate) use self::problems::dismissal;
 pub use self::restarts::StopCause;
 use self::store::{Retention, Store};
 use self::writer::Command;

@@ -2,15 +2,15 @@
 //! members or the packet threads.
 
 pub mod announcement_damping;
-pub mod certificate_log;
+pub(crate) mod certificate_log;
 pub mod disk_space;
 pub mod fitness_poll;
 pub mod frozen_member_poll;
-pub mod ipsec_channels;
+pub(crate) mod ipsec_channels;
 pub(crate) mod outage_sessions;
 pub mod path_mtu_poll_and_warning;
 pub mod protected_addresses;
-pub mod quota_poll;
+pub(crate) mod quota_poll;
 pub mod reachability;
 pub mod readiness;
 pub mod reload_on_change;
@@ -18,5 +18,5 @@ pub mod removed_members;
 pub mod ride_through_status;
 pub(crate) mod test_logins;
 pub mod thread_health;
-pub mod trunks;
+pub(crate) mod trunks;
 pub mod unsupported_sections;

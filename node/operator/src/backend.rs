@@ -50,7 +50,7 @@ use super::{ConfigSource, StopReason, support_facts};
 pub(crate) const LOG_TARGET: &str = "holdfast::operator::backend";
 
 /// The warning for a process that no supervisor would restart. See [`ProcessState::is_supervised`].
-pub const UNSUPERVISED: &str = "no supervisor was detected that would restart this process: run it as a \
+pub(crate) const UNSUPERVISED: &str = "no supervisor was detected that would restart this process: run it as a \
      service (for systemd, with Restart=always), or set HOLDFAST_SUPERVISED=1 in its environment if it does \
      have a supervisor";
 
@@ -103,7 +103,7 @@ pub struct ProcessState {
 
 impl ProcessState {
     /// Returns the problems that prevent this node from serving normally.
-    pub fn hindrances(&self, shared: &NodeHandles) -> Vec<ServiceProblem> {
+    pub(crate) fn hindrances(&self, shared: &NodeHandles) -> Vec<ServiceProblem> {
         self.sources(shared).facts().hindrances()
     }
 

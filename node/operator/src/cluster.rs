@@ -1,15 +1,15 @@
 //! Cluster management: status, membership, handovers, rolling restarts and upgrades.
 
 pub mod add_and_remove;
-pub mod auto_membership;
+pub(crate) mod auto_membership;
 pub(super) mod drain_and_rebalance;
 pub mod finalization;
 pub(super) mod first_announcement;
 pub mod frozen_queries;
 pub mod handover;
-pub mod leader_commands;
+pub(crate) mod leader_commands;
 pub mod member_rpc;
-pub mod pseudowire_failover;
+pub(crate) mod pseudowire_failover;
 pub mod rolling_restart;
 pub(super) mod status;
-pub mod witness_role;
+pub(crate) mod witness_role;

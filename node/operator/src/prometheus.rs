@@ -25,7 +25,7 @@ use super::queries::counters;
 use crate::recovery::{hold_down, promotion};
 
 /// Renders all metrics of this node in the Prometheus text format.
-pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool) -> String {
+pub(crate) async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool) -> String {
     let mut out = MetricsPageBuilder::default();
     process_metrics(&mut out, shared, process);
     out.gauge("ready", "1 if this node is ready to accept calls.", &[], u8::from(is_ready));

@@ -39,7 +39,7 @@ const COLLECTIONS_MAX: usize = 4;
 static COLLECTIONS: Semaphore = Semaphore::const_new(COLLECTIONS_MAX);
 
 /// The name of a file, and the function that produces it.
-pub type FileJob = (&'static str, Box<dyn FnOnce() -> Result<SupportFile, String> + Send>);
+pub(crate) type FileJob = (&'static str, Box<dyn FnOnce() -> Result<SupportFile, String> + Send>);
 
 pub fn program_version() -> String {
     let commit = COMMIT.get().map_or("unknown", String::as_str);

@@ -13,7 +13,7 @@
 //! nodes.
 
 mod client;
-pub mod counter_reporting;
+pub(crate) mod counter_reporting;
 mod direct_delivery;
 mod interims;
 mod late_updates;
@@ -25,7 +25,7 @@ pub mod shutdown;
 mod stop_counter_collection;
 mod unanswered_records;
 
-pub use client::{AccountingClient, AccountingFuture, AccountingOutcome};
+pub(crate) use client::{AccountingClient, AccountingFuture, AccountingOutcome};
 pub use counter_reporting::CounterCheckpoint;
 pub use direct_delivery::{DirectAccountingClient, interim_interval_s};
 pub use routing::DirectOrRelayedClient;
@@ -116,7 +116,7 @@ pub fn spawn_tasks(
 
 /// Delivers accounting records until the node stops. After a panic, a new call resumes from the outbox, as
 /// a restarted node would.
-pub async fn deliver_records(
+pub(crate) async fn deliver_records(
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,
     client: Arc<dyn AccountingClient>,

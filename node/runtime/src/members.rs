@@ -36,7 +36,7 @@ pub mod reports;
 pub mod request_queue;
 mod restart_lock;
 pub mod ride_through_inputs;
-pub mod share_claim;
+pub(crate) mod share_claim;
 pub mod topics;
 pub mod trace_messages;
 pub mod trunk_reports;
@@ -342,7 +342,7 @@ impl Members {
 
     /// Returns whether a member has connected since the last call. That member may have missed earlier
     /// counter reports.
-    pub fn has_newcomer(&self) -> bool {
+    pub(crate) fn has_newcomer(&self) -> bool {
         self.peer_state.peer_connected.swap(false, Relaxed)
     }
 

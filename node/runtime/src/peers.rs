@@ -48,10 +48,10 @@ use self::revocation::Fingerprint;
 pub use frame::{Frame, RelayedControlMessage, TcpForwardedPacket};
 pub use handle::{PeerTransport, PeersHandle};
 pub use stale_relays::StreamPauseTracker;
-pub use tls::CertificateIdentity;
+pub(crate) use tls::CertificateIdentity;
 
 /// The messages of proto/peers.proto.
-#[allow(missing_docs, clippy::all)]
+#[allow(unreachable_pub, clippy::all)]
 pub(crate) mod proto {
     include!(concat!(env!("OUT_DIR"), "/holdfast.peers.rs"));
 }

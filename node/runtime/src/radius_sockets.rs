@@ -37,7 +37,7 @@ const LOG_TARGET: &str = "holdfast::io::radius";
 const TASK: Task = Task::essential("radius");
 
 /// Maximum requests queued for the thread. Further requests fail immediately with [`RadiusFailure::Busy`].
-pub const REQUEST_QUEUE_CAPACITY: usize = 8_192;
+pub(crate) const REQUEST_QUEUE_CAPACITY: usize = 8_192;
 /// Maximum replies queued for the thread. Further replies wait in the kernel's socket buffers.
 const REPLY_QUEUE_CAPACITY: usize = 1_024;
 

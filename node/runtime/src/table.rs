@@ -10,25 +10,25 @@
 //! `thread` drives the engine and runs the failure detector. `forwarding::route_sync` computes the routes.
 //! [`RuntimeHandles`] bundles the handles to all of this.
 
-pub mod accounting_notifications;
-pub mod delivery_state;
-pub mod discarded_messages;
+pub(crate) mod accounting_notifications;
+pub(crate) mod delivery_state;
+pub(crate) mod discarded_messages;
 pub mod ended_calls;
 pub mod engine;
 pub mod forwarding;
 pub mod handle;
 pub mod indexes;
-pub mod late_sccrqs;
-pub mod line_quality_queue;
+pub(crate) mod late_sccrqs;
+pub(crate) mod line_quality_queue;
 pub mod mass_redial;
 pub mod online_log;
-pub mod published;
+pub(crate) mod published;
 pub mod ride_through;
 mod runtime_handles;
-pub mod site_status;
-pub mod stale_session_echo_results;
-pub mod stop_backdating;
-pub mod switching_loops;
+pub(crate) mod site_status;
+pub(crate) mod stale_session_echo_results;
+pub(crate) mod stop_backdating;
+pub(crate) mod switching_loops;
 pub mod thread;
 
 pub use handle::{ProposalReplyTarget, TableHandle};

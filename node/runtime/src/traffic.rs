@@ -19,5 +19,6 @@ mod tests;
 mod totals;
 
 pub use counter_store::CounterStore;
-pub use sums::{OwnAndShownTotals, TotalsBySession};
+pub(crate) use sums::OwnAndShownTotals;
+pub use sums::TotalsBySession;
 pub use totals::TrafficTotals;

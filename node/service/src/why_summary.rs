@@ -14,8 +14,8 @@ use online_and_flapping::summarize_online;
 use site::summarize_site_down;
 
 mod connecting;
-pub mod drops;
-pub mod findings;
+pub(crate) mod drops;
+pub(crate) mod findings;
 mod mass_redial;
 mod offline_and_outage;
 mod online_and_flapping;

@@ -52,12 +52,12 @@ struct AggregateController {
 
 /// Handle of the control thread. Dropping the handle stops the thread.
 #[derive(Debug)]
-pub struct ControlThread {
+pub(crate) struct ControlThread {
     _keep: mpsc::Sender<()>,
 }
 
 /// Starts the thread. It must run before the node forwards packets, and until the node has stopped.
-pub fn start(common: RuntimeHandles) -> ControlThread {
+pub(crate) fn start(common: RuntimeHandles) -> ControlThread {
     let (keep, kept) = mpsc::channel();
     if let Some(members) = &common.members {
         LoadReport::listen(members.topics());

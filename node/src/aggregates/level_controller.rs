@@ -37,7 +37,7 @@ const SATURATION_THRESHOLD: f64 = 0.8;
 
 /// The traffic measured in one step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct MeasuredLoad {
+pub(crate) struct MeasuredLoad {
     /// The rate of all sessions, in bit/s.
     pub used: f64,
     /// The rate of the sessions that are below their share, in bit/s.
@@ -65,7 +65,7 @@ impl Sum for MeasuredLoad {
 
 /// The load that the other members have reported.
 #[derive(Clone, Copy, Debug)]
-pub enum PeerLoad {
+pub(crate) enum PeerLoad {
     /// The total traffic of the other members, and the number of nodes including this one.
     Heard(MeasuredLoad, usize),
     /// The node cannot reach a majority.
@@ -74,7 +74,7 @@ pub enum PeerLoad {
 
 /// Computes the level for one direction of one aggregate.
 #[derive(Debug)]
-pub struct FairShareController {
+pub(crate) struct FairShareController {
     /// In bit/s per unit of weight.
     level: f64,
     /// The bits forwarded in excess of the rate limit.
@@ -90,7 +90,7 @@ pub struct FairShareController {
 
 impl FairShareController {
     /// Creates the controller for one node of a cluster with `nodes` members.
-    pub fn new(nodes: usize) -> Self {
+    pub(super) fn new(nodes: usize) -> Self {
         Self {
             level: f64::MAX,
             debt: 0.0,
@@ -104,7 +104,7 @@ impl FairShareController {
 
     /// Computes this node's load. `bytes` were forwarded at the current level, and `held` of them were
     /// throttled.
-    pub fn load(&self, elapsed: Duration, bytes: u64, held: u64) -> MeasuredLoad {
+    pub(super) fn load(&self, elapsed: Duration, bytes: u64, held: u64) -> MeasuredLoad {
         let [used, held] =
             [bytes, held.min(bytes)].map(|bytes| bytes as f64 * 8.0 / elapsed.as_secs_f64().max(1e-6));
         MeasuredLoad { used, free: used - held, weight: held / self.level, debt: self.debt, nodes: 1.0 }
@@ -112,7 +112,7 @@ impl FairShareController {
 
     /// Returns the new level for an aggregate that is limited to `rate` bit/s. Rate and level are 0 if the
     /// aggregate only counts traffic.
-    pub fn step(&mut self, elapsed: Duration, rate: u64, own: MeasuredLoad, others: PeerLoad) -> u64 {
+    pub(super) fn step(&mut self, elapsed: Duration, rate: u64, own: MeasuredLoad, others: PeerLoad) -> u64 {
         let (seconds, rate) = (elapsed.as_secs_f64(), rate as f64);
         let all = match others {
             PeerLoad::Heard(load, _) => [own, load].into_iter().sum(),
@@ -139,17 +139,17 @@ impl FairShareController {
     }
 
     /// Returns the rate limit that this node enforces, in bit/s.
-    pub fn limit(&self) -> u64 {
+    pub(super) fn limit(&self) -> u64 {
         self.limit as u64
     }
 
     /// The average traffic in bit/s.
-    pub fn used(&self) -> u64 {
+    pub(super) fn used(&self) -> u64 {
         self.average as u64
     }
 
     /// The level, if the aggregate is the bottleneck.
-    pub fn share(&self) -> Option<u64> {
+    pub(super) fn share(&self) -> Option<u64> {
         let is_full =
             self.average >= SATURATION_THRESHOLD * self.limit && self.throttled_average >= self.limit / 100.0;
         (self.limit > 0.0 && is_full).then_some(self.level as u64)

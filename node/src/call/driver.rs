@@ -16,7 +16,7 @@ const DATAGRAM_MAX: usize = 65_535;
 
 /// Places a call to `lns` from an ephemeral port, and hangs up again. Returns at most a few seconds after the
 /// timeout, SIGINT or SIGTERM. `on_step` is called for each completed step. Returns `None` on success.
-pub async fn dial(
+pub(crate) async fn dial(
     lns: SocketAddr,
     plan: CallOptions,
     on_step: impl FnMut(CompletedStep),

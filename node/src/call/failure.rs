@@ -17,14 +17,14 @@ use super::{ECHOES_PER_TARGET, TestCallStep};
 
 /// The first error of a test call, and the step in which it occurred.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TestCallFailure {
+pub(crate) struct TestCallFailure {
     pub step: TestCallStep,
     pub reason: FailureReason,
 }
 
 /// Why a step has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FailureReason {
+pub(crate) enum FailureReason {
     /// The LNS's host name does not resolve.
     Unknown(String),
     /// The LNS is unreachable. Contains the error message.
@@ -49,7 +49,7 @@ pub enum FailureReason {
 
 impl TestCallStep {
     /// Returns the name of the step for use in messages.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Tunnel => "tunnel",
             Self::Session => "session",
@@ -79,7 +79,7 @@ impl TestCallFailure {
     }
 
     /// Returns troubleshooting advice for the user, or an empty string if there is none.
-    pub fn look_at(&self) -> &'static str {
+    pub(crate) fn look_at(&self) -> &'static str {
         match (&self.reason, self.step) {
             (FailureReason::Interrupted, _) => "",
             (FailureReason::Unknown(_), _) => "check the DNS name and the DNS servers of this host",

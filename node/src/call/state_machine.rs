@@ -31,7 +31,7 @@ const CONNECT_SPEED: u32 = 100_000_000;
 
 /// An output of the state machine. The driver drains the outputs after every input.
 #[derive(Debug)]
-pub enum Output {
+pub(crate) enum Output {
     /// A datagram to send to the LNS. It is a secret because a PAP request contains the password.
     Send(Secret),
     /// A step has completed.
@@ -52,7 +52,7 @@ enum TeardownPhase {
 
 /// The state machine of one test call.
 #[derive(Debug)]
-pub struct TestCall {
+pub(crate) struct TestCall {
     plan: CallOptions,
     random: Random,
     connection: Connection,
@@ -78,7 +78,7 @@ pub struct TestCall {
 
 impl TestCall {
     /// Starts the call. `seed` must come from the system's random number generator.
-    pub fn dial(now: Duration, plan: CallOptions, seed: impl Into<Seed>) -> Self {
+    pub(crate) fn dial(now: Duration, plan: CallOptions, seed: impl Into<Seed>) -> Self {
         let mut random = Random::new(seed);
         let [a, b, c, d, ..] = random.block();
         let tunnel = TunnelId::new(u16::from_be_bytes([a, b]) | 1).expect("odd");
@@ -129,12 +129,12 @@ impl TestCall {
     }
 
     /// The next output.
-    pub fn poll_output(&mut self) -> Option<Output> {
+    pub(crate) fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
     /// Returns when [`Self::handle_timeout`] must be called next.
-    pub fn poll_timeout(&self) -> Duration {
+    pub(crate) fn poll_timeout(&self) -> Duration {
         let timers = [
             self.connection.poll_timeout(),
             self.client.as_ref().and_then(Client::poll_timeout),
@@ -144,7 +144,7 @@ impl TestCall {
     }
 
     /// Handles the timers that have expired.
-    pub fn handle_timeout(&mut self, now: Duration) {
+    pub(crate) fn handle_timeout(&mut self, now: Duration) {
         self.connection.handle_timeout(now);
         if let Some(client) = &mut self.client {
             client.handle_timeout(now);
@@ -160,7 +160,7 @@ impl TestCall {
     }
 
     /// Handles a datagram received from the LNS's address.
-    pub fn handle_input(&mut self, now: Duration, datagram: &[u8]) {
+    pub(crate) fn handle_input(&mut self, now: Duration, datagram: &[u8]) {
         match self.connection.control() {
             Some(_) => self.handle_v3(now, datagram),
             None => self.handle_v2(now, datagram),
@@ -210,7 +210,7 @@ impl TestCall {
 
     /// Handles a network error such as ICMP Unreachable. Once the tunnel is up, the error is ignored because
     /// it may be transient.
-    pub fn handle_unreachable(&mut self, now: Duration, text: String) {
+    pub(crate) fn handle_unreachable(&mut self, now: Duration, text: String) {
         if self.step == TestCallStep::Tunnel {
             self.fail(now, FailureReason::Unreachable(text));
             self.process_events(now);
@@ -218,7 +218,7 @@ impl TestCall {
     }
 
     /// Ends the call at the user's request.
-    pub fn hang_up(&mut self, now: Duration) {
+    pub(crate) fn hang_up(&mut self, now: Duration) {
         self.fail(now, FailureReason::Interrupted);
         self.process_events(now);
     }

@@ -11,7 +11,7 @@ use super::output::{self, BufferedStdout};
 use super::{CliError, NodeArgs, request};
 
 /// Asks the node and prints the answer.
-pub fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Result<(), CliError> {
+pub(super) fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Result<(), CliError> {
     let (address, vrf) = holdfast_management::support::split_vrf(address.trim());
     let address: IpAddr = address.parse().map_err(|_| {
         CliError::Usage(format!("--at needs an IPv4 or IPv6 address, not \"{}\"", names::printable(address)))
@@ -32,7 +32,7 @@ pub fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Resul
 }
 
 /// Parses the value of `--at` into seconds since 1970.
-pub fn parse_time(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_time(text: &str) -> Result<u64, String> {
     let time = parse(text.trim(), OffsetDateTime::now_utc(), local_offset)?;
     u64::try_from(time.unix_timestamp()).map_err(|_| "must not be before 1970".to_owned())
 }

@@ -32,7 +32,7 @@ const NAME_MAX: usize = 64;
 
 /// The arguments of `holdfast call`.
 #[derive(Debug, Args)]
-pub struct CallArgs {
+pub(crate) struct CallArgs {
     /// Address or DNS name of the LNS; the default port is 1701
     #[arg(value_name = "ADDRESS[:PORT]")]
     lns: LnsEndpoint,
@@ -112,7 +112,7 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
 }
 
 /// Places the test call and prints its steps. Fails if any step fails.
-pub fn run(args: CallArgs) -> Result<(), CliError> {
+pub(super) fn run(args: CallArgs) -> Result<(), CliError> {
     let (lns, json) = (args.lns.clone(), args.json);
     let plan = build_call_options(args)?;
     let runtime = Builder::new_current_thread().enable_all().build();

@@ -24,11 +24,11 @@ use init::init;
 use promote::PromoteArgs;
 use recover::RecoverArgs;
 
-pub use init::InitArgs;
+pub(crate) use init::InitArgs;
 
 /// The subcommands of `holdfast cluster`.
 #[derive(Debug, Subcommand)]
-pub enum ClusterCommand {
+pub(crate) enum ClusterCommand {
     /// Create the CA, node certificates and configuration sections for a new cluster
     Init(InitArgs),
     /// Issue or renew a node certificate with the cluster's CA
@@ -115,7 +115,7 @@ pub enum ClusterCommand {
 
 /// The arguments of every command that is sent to a running node: which node, and the output format.
 #[derive(Debug, Args)]
-pub struct NodeRequestArgs {
+pub(crate) struct NodeRequestArgs {
     #[command(flatten)]
     node: NodeArgs,
     /// Print JSON
@@ -125,7 +125,7 @@ pub struct NodeRequestArgs {
 
 /// The arguments of a command that applies to one member.
 #[derive(Debug, Args)]
-pub struct MemberCommandArgs {
+pub(crate) struct MemberCommandArgs {
     /// Node ID
     #[arg(value_name = "NODE")]
     id: NodeId,
@@ -135,7 +135,7 @@ pub struct MemberCommandArgs {
 
 /// The arguments of `holdfast cluster revoke`.
 #[derive(Debug, Args)]
-pub struct RevokeArgs {
+pub(crate) struct RevokeArgs {
     /// Certificate file (PEM) or SHA-256 fingerprint
     ///
     /// `openssl x509 -fingerprint -sha256` and `holdfast cluster status --json` show the fingerprint.
@@ -154,7 +154,7 @@ fn revoke(RevokeArgs { certificate, asked }: RevokeArgs) -> Result<(), CliError>
 }
 
 /// Runs a subcommand of `holdfast cluster`.
-pub fn run(command: ClusterCommand) -> Result<(), CliError> {
+pub(super) fn run(command: ClusterCommand) -> Result<(), CliError> {
     let (order, node_args) = match command {
         ClusterCommand::Init(args) => return init(&args),
         ClusterCommand::Certificate(args) => return certificate::certificate(&args),

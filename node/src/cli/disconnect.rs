@@ -11,7 +11,7 @@ use super::request::{request_reply, unexpected_reply};
 use super::{CliError, NodeArgs, output, socket_selection};
 
 /// Ends all sessions of a user.
-pub fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
+pub(super) fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
     let mut client = socket_selection::connect(node)?;
     let ended = runtime()?.block_on(paced_bulk_disconnect::user(&mut client, &user)).map_err(failure)?;
     let user = names::printable(&user);
@@ -25,7 +25,7 @@ pub fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
 }
 
 /// Disconnects the sessions of the LAC that matches `name`, at the given rate.
-pub fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool) -> Result<(), CliError> {
+pub(super) fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool) -> Result<(), CliError> {
     let (mut client, runtime) = (socket_selection::connect(node)?, runtime()?);
     let selection = runtime.block_on(LacTunnelsAndSessions::of_lac(&mut client, name)).map_err(failure)?;
     let print = |text: String| if json { Ok(()) } else { output::print(text) };
@@ -104,7 +104,7 @@ fn failure(error: ApiError) -> CliError {
 }
 
 /// `holdfast disconnect`
-pub fn disconnect(node: &NodeArgs, id: TunnelOrSessionId, json: bool) -> Result<(), CliError> {
+pub(super) fn disconnect(node: &NodeArgs, id: TunnelOrSessionId, json: bool) -> Result<(), CliError> {
     let Reply::Disconnected { sessions } = request_reply(node, Request::Disconnect { id })? else {
         return Err(unexpected_reply());
     };

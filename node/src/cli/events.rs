@@ -13,7 +13,7 @@ use super::output::text_table::TextTable;
 use super::{CliError, NodeArgs, output, request};
 
 #[derive(Debug, clap::Args)]
-pub struct EventsArgs {
+pub(crate) struct EventsArgs {
     /// Show the 15 minutes before and after this time, such as 03:10 or "2026-12-24 03:10"
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with_all = ["since", "until"])]
     at: Option<u64>,
@@ -37,7 +37,7 @@ pub struct EventsArgs {
 }
 
 /// Lists the events, the oldest first.
-pub fn list(args: EventsArgs) -> Result<(), CliError> {
+pub(super) fn list(args: EventsArgs) -> Result<(), CliError> {
     let query = TimelineQuery {
         since_unix_s: args.at.map(|at| at.saturating_sub(AROUND_S)).or(args.since).unwrap_or(0),
         until_unix_s: args.at.map(|at| at + AROUND_S).or(args.until),

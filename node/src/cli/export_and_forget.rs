@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{CliError, NodeArgs, output, request};
 
 /// Prints all stored data about one user as JSON, without the limit that `why` has on the number of calls.
-pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
+pub(super) fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
     let request = Request::Why { who: user.clone(), all: true };
     let Reply::Why(report) = request::request_reply(node, request)? else {
         return Err(request::unexpected_reply());
@@ -30,7 +30,7 @@ pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
 }
 
 /// Deletes a user's call history and graphs on all nodes. Asks for confirmation first if run at a terminal.
-pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<(), CliError> {
+pub(super) fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<(), CliError> {
     if !yes && io::stdin().is_terminal() {
         output::print_stderr(format_args!(
             "Delete the call history and the graphs of {} on all nodes? This cannot be undone. [y/N]",

@@ -10,7 +10,7 @@ use super::{CliError, output};
 
 /// The arguments of `holdfast keeper`.
 #[derive(Debug, Args)]
-pub struct KeeperArgs {
+pub(crate) struct KeeperArgs {
     /// Tell the running keeper to stop forwarding for a stopped node
     ///
     /// The node's UDP port and routes are released immediately. Its sessions are kept for the next start.
@@ -23,7 +23,7 @@ pub struct KeeperArgs {
 }
 
 /// Runs the keeper until a signal arrives. With `--end`, asks the running keeper to stop forwarding instead.
-pub fn run(args: &KeeperArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &KeeperArgs) -> Result<(), CliError> {
     if !args.end {
         return process::run(args.spawned).map_err(failure);
     }

@@ -5,8 +5,10 @@ mod lost_nodes;
 mod secrets;
 
 use api::KubernetesClient;
-pub use lost_nodes::{LostNodesArgs, lost};
-pub use secrets::{SecretsArgs, secrets};
+pub(crate) use lost_nodes::LostNodesArgs;
+pub(super) use lost_nodes::lost;
+pub(crate) use secrets::SecretsArgs;
+pub(super) use secrets::secrets;
 
 use super::{CliError, output};
 

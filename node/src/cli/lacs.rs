@@ -11,7 +11,7 @@ use super::output::{self, BufferedStdout};
 use super::{CliError, NodeArgs, request};
 
 /// Lists the connected LACs.
-pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
+pub(super) fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let table = TextTable::new([
         ("LAC", Left),
         ("ADDRESS", Left),
@@ -31,7 +31,7 @@ pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
 }
 
 /// Draws the graph of a LAC or of a `[[lac]]`.
-pub fn show(node: &NodeArgs, name: String, period: GraphPeriod, json: bool) -> Result<(), CliError> {
+pub(super) fn show(node: &NodeArgs, name: String, period: GraphPeriod, json: bool) -> Result<(), CliError> {
     let report = graph::fetch(node, QualityQueryTarget::Lac(name), period)?;
     if json {
         return output::print_json(&report);

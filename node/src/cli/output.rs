@@ -14,54 +14,54 @@ use serde::Serialize;
 use super::CliError;
 
 /// Buffered lines to standard output.
-pub struct BufferedStdout(BufWriter<StdoutLock<'static>>);
+pub(crate) struct BufferedStdout(BufWriter<StdoutLock<'static>>);
 
 impl BufferedStdout {
     /// Locks standard output.
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self(BufWriter::with_capacity(64 * 1024, io::stdout().lock()))
     }
 
     /// Writes a line.
-    pub fn line(&mut self, line: impl Display) -> Result<(), CliError> {
+    pub(super) fn line(&mut self, line: impl Display) -> Result<(), CliError> {
         writeln!(self.0, "{line}").map_err(map_write_error)
     }
 
     /// Writes without ending the line.
-    pub fn text(&mut self, text: impl Display) -> Result<(), CliError> {
+    pub(super) fn text(&mut self, text: impl Display) -> Result<(), CliError> {
         write!(self.0, "{text}").map_err(map_write_error)
     }
 
     /// Flushes the buffer. Without this call, a write error could go unreported.
-    pub fn finish(mut self) -> Result<(), CliError> {
+    pub(super) fn finish(mut self) -> Result<(), CliError> {
         self.0.flush().map_err(map_write_error)
     }
 }
 
 /// Prints a line to standard error, and ignores write errors.
-pub fn print_stderr(text: impl Display) {
+pub(crate) fn print_stderr(text: impl Display) {
     holdfast_telemetry::logging::stderr::line(text);
 }
 
 /// Prints `text` and a newline to standard output.
-pub fn print(text: impl Display) -> Result<(), CliError> {
+pub(super) fn print(text: impl Display) -> Result<(), CliError> {
     let mut output = BufferedStdout::new();
     output.line(text)?;
     output.finish()
 }
 
 /// Prints a value as indented JSON.
-pub fn print_json(value: &impl Serialize) -> Result<(), CliError> {
+pub(crate) fn print_json(value: &impl Serialize) -> Result<(), CliError> {
     print(escape_for_terminal(&serde_json::to_string_pretty(value).map_err(serialization_error)?))
 }
 
 /// Formats a value as JSON on one line.
-pub fn json_line(value: &impl Serialize) -> Result<String, CliError> {
+pub(crate) fn json_line(value: &impl Serialize) -> Result<String, CliError> {
     Ok(escape_for_terminal(&serde_json::to_string(value).map_err(serialization_error)?))
 }
 
 /// Converts the error for a value that cannot be serialized as JSON.
-pub fn serialization_error(error: serde_json::Error) -> CliError {
+pub(crate) fn serialization_error(error: serde_json::Error) -> CliError {
     CliError::Failure(error.to_string())
 }
 

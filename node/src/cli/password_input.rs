@@ -16,7 +16,7 @@ const CTRL_C: u8 = 3;
 
 /// Reads the password from `file` if one is given, and otherwise from the environment variable. An empty
 /// variable is treated as unset.
-pub fn from_file_or_env(file: Option<&Path>, variable: &str) -> Result<Option<Vec<u8>>, CliError> {
+pub(crate) fn from_file_or_env(file: Option<&Path>, variable: &str) -> Result<Option<Vec<u8>>, CliError> {
     let Some(file) = file else {
         let value = std::env::var_os(variable).map(OsStringExt::into_vec);
         return Ok(value.filter(|value| !value.is_empty()));
@@ -33,7 +33,7 @@ pub fn from_file_or_env(file: Option<&Path>, variable: &str) -> Result<Option<Ve
 }
 
 /// Prompts for the password without echoing it. Returns `None` if standard input is not a terminal.
-pub fn read_from_terminal(prompt: &str) -> Result<Option<Vec<u8>>, CliError> {
+pub(crate) fn read_from_terminal(prompt: &str) -> Result<Option<Vec<u8>>, CliError> {
     if !io::stdin().is_terminal() {
         return Ok(None);
     }

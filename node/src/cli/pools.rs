@@ -23,7 +23,7 @@ struct PoolUsageRow {
 }
 
 /// Prints the list of pools.
-pub fn pools(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
+pub(super) fn pools(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let Reply::Status(status) = request::request_reply(node, Request::Status { counters: false })? else {
         return Err(request::unexpected_reply());
     };

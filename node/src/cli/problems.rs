@@ -11,7 +11,7 @@ use super::output::text_table::TextTable;
 use super::{CliError, NodeArgs, request, socket_selection};
 
 /// Lists the problems of the whole cluster.
-pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
+pub(super) fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     if format.json || format.csv {
         return print(node, Request::Problems, format, "problem");
     }
@@ -36,7 +36,7 @@ pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
 }
 
 /// Dismisses the problems of a subject, and lists them.
-pub fn dismiss(
+pub(super) fn dismiss(
     node: &NodeArgs,
     subject: String,
     code: Option<String>,

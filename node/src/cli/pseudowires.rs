@@ -9,7 +9,7 @@ use super::output::text_table::TextTable;
 use super::{CliError, NodeArgs, request};
 
 /// Lists the Ethernet pseudowires.
-pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
+pub(super) fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let table = TextTable::new([
         ("PSEUDOWIRE", Left),
         ("STATE", Left),

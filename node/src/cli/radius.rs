@@ -39,7 +39,7 @@ const PASSWORD_VARIABLE: &str = "HOLDFAST_RADIUS_PASSWORD";
 const CHAP_ID: u8 = 1;
 
 #[derive(Debug, Args)]
-pub struct RadiusArgs {
+pub(crate) struct RadiusArgs {
     /// Configuration file that defines the RADIUS servers
     #[arg(long, global = true, value_name = "FILE", default_value = STANDARD_FILE)]
     config: PathBuf,
@@ -93,7 +93,7 @@ enum AuthMethodArg {
     Mschapv2,
 }
 
-pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &RadiusArgs) -> Result<(), CliError> {
     let RadiusCommand::Test(test) = &args.command;
     let mut config = super::load_config(&args.config)?;
     let name = names::bytes(&test.user);

@@ -17,7 +17,7 @@ use super::{CliError, NodeArgs, output};
 const IDLE_REQUESTS_MAX: u32 = 3;
 
 #[derive(Debug, Args)]
-pub struct ReloadArgs {
+pub(crate) struct ReloadArgs {
     /// Reload all members, each from its own file; nothing is applied if one of them refuses
     #[arg(long)]
     all: bool,
@@ -37,7 +37,7 @@ pub struct ReloadArgs {
     json: bool,
 }
 
-pub fn reload(args: &ReloadArgs) -> Result<(), CliError> {
+pub(super) fn reload(args: &ReloadArgs) -> Result<(), CliError> {
     let &ReloadArgs { all, dry_run, force, .. } = args;
     let operation = ConfigOperation::Reload(ReloadOptions { all, dry_run, force });
     let request = if all || dry_run { Request::Configuration { operation } } else { Request::Reload };

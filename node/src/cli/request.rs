@@ -8,7 +8,7 @@ use super::output::list::ListPrinter;
 use super::{CliError, NodeArgs, socket_selection};
 
 /// Sends a request, and prints each reply as a row when it arrives.
-pub fn list<T: Serialize + DeserializeOwned, const N: usize>(
+pub(super) fn list<T: Serialize + DeserializeOwned, const N: usize>(
     node: &NodeArgs,
     request: Request,
     mut list: ListPrinter<T, N>,
@@ -20,7 +20,7 @@ pub fn list<T: Serialize + DeserializeOwned, const N: usize>(
 }
 
 /// Sends a request to the node, and returns its single reply.
-pub fn request_reply(node: &NodeArgs, request: Request) -> Result<Reply, CliError> {
+pub(crate) fn request_reply(node: &NodeArgs, request: Request) -> Result<Reply, CliError> {
     let mut answer = None;
     socket_selection::connect(node)?.request::<CliError>(request, |reply| {
         answer = Some(reply);
@@ -30,7 +30,7 @@ pub fn request_reply(node: &NodeArgs, request: Request) -> Result<Reply, CliErro
 }
 
 /// Returns the error for a reply of the wrong type. The most likely cause is a daemon of another release.
-pub fn unexpected_reply() -> CliError {
+pub(crate) fn unexpected_reply() -> CliError {
     CliError::Failure(
         "unexpected reply from the node; check that this binary and the running daemon are the same version"
             .to_owned(),

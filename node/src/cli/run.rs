@@ -24,7 +24,7 @@ use dev_mode::{dev_config, dev_console};
 const PORT: u16 = 1701;
 
 /// Runs the daemon and returns its exit code. Reports the error if the daemon cannot start.
-pub fn run(args: RunArgs) -> ExitCode {
+pub(super) fn run(args: RunArgs) -> ExitCode {
     logging::stderr::detach();
     start(args).unwrap_or_else(|error| match super::report_error(&error) {
         // A certificate may look invalid only because the clock is wrong, which NTP may correct at any
@@ -95,7 +95,7 @@ fn forbid_core_dumps() {
 }
 
 /// Parses `ADDRESS[:PORT]`. The default is the standard L2TP port.
-pub fn parse_listen(text: &str) -> Result<SocketAddr, String> {
+pub(crate) fn parse_listen(text: &str) -> Result<SocketAddr, String> {
     let address = match text.parse::<IpAddr>() {
         Ok(address) => SocketAddr::new(address, PORT),
         Err(_) => text

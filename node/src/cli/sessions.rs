@@ -13,11 +13,11 @@ use super::{CliError, NodeArgs, name_argument, request, socket_selection};
 
 mod details;
 
-pub use details::show;
+pub(super) use details::show;
 
 /// The arguments that filter, sort and limit the session list.
 #[derive(Debug, Args)]
-pub struct SessionListArgs {
+pub(crate) struct SessionListArgs {
     /// List only the sessions of this user
     #[arg(long, value_name = "NAME", conflicts_with = "find", value_parser = name_argument())]
     user: Option<String>,
@@ -36,7 +36,7 @@ pub struct SessionListArgs {
 }
 
 /// Prints the list of sessions.
-pub fn sessions(node: &NodeArgs, which: SessionListArgs, format: ListFormat) -> Result<(), CliError> {
+pub(super) fn sessions(node: &NodeArgs, which: SessionListArgs, format: ListFormat) -> Result<(), CliError> {
     let request = match which.find {
         Some(query) => Request::Find { who: query },
         None => Request::Sessions { user: which.user },

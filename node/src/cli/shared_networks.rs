@@ -13,7 +13,7 @@ use super::{CliError, NodeArgs};
 const SHOWN_MAX: usize = 32;
 
 /// Makes all members forget that the network is shared.
-pub fn clear(node: &NodeArgs, network: Ipv4Net, json: bool) -> Result<(), CliError> {
+pub(super) fn clear(node: &NodeArgs, network: Ipv4Net, json: bool) -> Result<(), CliError> {
     match request_reply(node, Request::ClearSharedNetwork { network })? {
         Reply::SharedNetworkCleared if json => output::print_json(&serde_json::json!({ "cleared": network })),
         Reply::SharedNetworkCleared => output::print(format!("{network} is no longer a shared network.")),
@@ -22,7 +22,7 @@ pub fn clear(node: &NodeArgs, network: Ipv4Net, json: bool) -> Result<(), CliErr
 }
 
 /// Prints the shared networks, or nothing if there are none.
-pub fn print_shared(networks: &[String], output: &mut BufferedStdout) -> Result<(), CliError> {
+pub(crate) fn print_shared(networks: &[String], output: &mut BufferedStdout) -> Result<(), CliError> {
     let list = match networks.len() {
         0 => return Ok(()),
         1..=SHOWN_MAX => networks.join(", "),

@@ -17,7 +17,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(120);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `holdfast shutdown`
-pub fn shutdown(node: &NodeArgs, disconnect: bool, force: bool, json: bool) -> Result<(), CliError> {
+pub(super) fn shutdown(node: &NodeArgs, disconnect: bool, force: bool, json: bool) -> Result<(), CliError> {
     // The first request is never forced, because its refusal shows that the sessions are at risk.
     let result = stop(node, disconnect, RequestOptions::default(), json);
     match refusal(&result) {
@@ -30,7 +30,7 @@ pub fn shutdown(node: &NodeArgs, disconnect: bool, force: bool, json: bool) -> R
 }
 
 /// `holdfast shutdown --in-turn`. It waits instead of failing, because systemd would then send SIGTERM.
-pub fn in_turn(node: &NodeArgs, timeout: LockTimeoutArgs, json: bool) -> Result<(), CliError> {
+pub(super) fn in_turn(node: &NodeArgs, timeout: LockTimeoutArgs, json: bool) -> Result<(), CliError> {
     // A node that is not running is an error, after which the systemd unit tries the standard socket.
     socket_selection::connect(node)?;
     match stop_in_turn(node, timeout, json) {

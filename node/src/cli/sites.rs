@@ -10,7 +10,7 @@ use super::request::list;
 use super::{CliError, NodeArgs};
 
 /// `holdfast sites`
-pub fn sites(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
+pub(super) fn sites(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let table = TextTable::new([
         ("SITE", Left),
         ("STATE", Left),

@@ -8,19 +8,19 @@ use holdfast_management::api::Client;
 use super::{CliError, NodeArgs};
 
 /// Connects to the node that the arguments name.
-pub fn connect(args: &NodeArgs) -> Result<Client, CliError> {
+pub(super) fn connect(args: &NodeArgs) -> Result<Client, CliError> {
     Ok(Client::connect(&socket(args)?)?)
 }
 
 /// Returns the user's home directory, for `--dev`.
-pub fn home() -> Result<PathBuf, CliError> {
+pub(super) fn home() -> Result<PathBuf, CliError> {
     std::env::var_os("HOME").map(PathBuf::from).filter(|home| home.is_absolute()).ok_or_else(|| {
         CliError::Usage("HOME is not set; specify the data directory with --data DIR".to_owned())
     })
 }
 
 /// Returns the path of the control socket that the arguments name.
-pub fn socket(args: &NodeArgs) -> Result<PathBuf, CliError> {
+pub(super) fn socket(args: &NodeArgs) -> Result<PathBuf, CliError> {
     if let Some(socket) = &args.socket {
         return Ok(socket.clone());
     }

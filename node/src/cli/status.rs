@@ -11,7 +11,7 @@ use super::request::{request_reply, unexpected_reply};
 use super::{CliError, NodeArgs};
 
 /// Requests the node's status and prints it.
-pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliError> {
+pub(super) fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliError> {
     let Reply::Status(report) = request_reply(node, Request::Status { counters })? else {
         return Err(unexpected_reply());
     };

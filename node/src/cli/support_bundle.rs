@@ -21,7 +21,7 @@ use archive::Archive;
 use local_node::LocalNode;
 
 #[derive(Debug, Args)]
-pub struct SupportBundleArgs {
+pub(crate) struct SupportBundleArgs {
     /// File to create, or - for standard output [default: holdfast-support-TIME.tar.gz]
     ///
     /// An existing file is never overwritten.
@@ -34,7 +34,7 @@ pub struct SupportBundleArgs {
     node: NodeArgs,
 }
 
-pub fn run(args: SupportBundleArgs) -> Result<(), CliError> {
+pub(super) fn run(args: SupportBundleArgs) -> Result<(), CliError> {
     let (personal, contents) = match args.personal_data {
         true => (PersonalData::Included, "with personal data, without secrets"),
         false => (PersonalData::Withheld, "without personal data or secrets"),

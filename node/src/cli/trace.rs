@@ -18,7 +18,7 @@ use pcap::PcapWriter;
 
 /// The arguments of `holdfast trace`.
 #[derive(Debug, Args)]
-pub struct TraceArgs {
+pub(crate) struct TraceArgs {
     /// User name or part of it, calling number, circuit ID, remote ID, address or LAC
     #[arg(value_parser = name_argument())]
     who: String,
@@ -56,7 +56,7 @@ fn parse_reason(text: &str) -> Result<String, String> {
 }
 
 /// Prints the trace until its time expires or the user interrupts it.
-pub fn trace(args: TraceArgs) -> Result<(), CliError> {
+pub(super) fn trace(args: TraceArgs) -> Result<(), CliError> {
     let TraceArgs { who, time, pcap, packets, node, json } = args;
     let failed = |error: io::Error| CliError::Failure(format!("cannot write the pcap file: {error}"));
     let mut capture = pcap.map(|file| PcapWriter::create(&file)).transpose().map_err(failed)?;

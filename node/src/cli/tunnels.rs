@@ -10,7 +10,7 @@ use super::request::list;
 use super::{CliError, NodeArgs};
 
 /// `holdfast tunnels`
-pub fn tunnels(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
+pub(super) fn tunnels(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let table = TextTable::new([
         ("TUNNEL", Right),
         ("PEER", Left),

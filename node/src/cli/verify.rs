@@ -19,7 +19,7 @@ use super::{CliError, NodeArgs};
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
-pub struct VerifyArgs {
+pub(crate) struct VerifyArgs {
     /// Repeat the checks for this long while one fails, because a new cluster needs some seconds to form
     #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     wait: u64,
@@ -30,7 +30,7 @@ pub struct VerifyArgs {
     json: bool,
 }
 
-pub fn run(args: &VerifyArgs) -> Result<(), CliError> {
+pub(super) fn run(args: &VerifyArgs) -> Result<(), CliError> {
     let failures = |items: &[VerifiedItem]| items.iter().filter(|item| item.result == Failed).count() as u64;
     let (start, mut items) = (Instant::now(), check(&args.node)?);
     while failures(&items) > 0 && start.elapsed().as_secs() < args.wait {

@@ -16,7 +16,7 @@ const NAME_MAX: usize = 32;
 const CAUSE_MAX: usize = 80;
 
 /// Requests the subscriber's report, and prints a summary that support staff can read out to the customer.
-pub fn why(node: &NodeArgs, query: String, json: bool) -> Result<(), CliError> {
+pub(super) fn why(node: &NodeArgs, query: String, json: bool) -> Result<(), CliError> {
     let Reply::Why(report) = request::request_reply(node, Request::Why { who: query.clone(), all: false })?
     else {
         return Err(request::unexpected_reply());

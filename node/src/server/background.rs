@@ -24,7 +24,7 @@ const LOG_TARGET: &str = "holdfast::server";
 /// How long the control socket waits after an error, which is most likely a lack of file descriptors.
 const SOCKET_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub fn spawn(node: &mut RunningNode, backend: &Arc<NodeBackend>, stop: mpsc::Sender<StopReason>) {
+pub(super) fn spawn(node: &mut RunningNode, backend: &Arc<NodeBackend>, stop: mpsc::Sender<StopReason>) {
     let RunningNode { shared, process, front, tasks, coa, .. } = node;
     if let Some(text) = process.unsupervised() {
         tracing::warn!(target: LOG_TARGET, "{text}");

@@ -48,7 +48,7 @@ enum BootstrapDecision {
 ///
 /// # Errors
 /// The transport to the other members cannot be started.
-pub async fn should_join(
+pub(crate) async fn should_join(
     config: &Config,
     metrics: &Arc<Metrics>,
     waits: &StartupStatus,
@@ -160,7 +160,7 @@ impl BootstrapDecision {
 
 /// Under `[cluster] automatic`, sends join requests periodically while this node is not a voter. Runs until
 /// the future is dropped.
-pub async fn send_join_requests(config: &Config, members: Option<&Arc<Members>>) -> ! {
+pub(crate) async fn send_join_requests(config: &Config, members: Option<&Arc<Members>>) -> ! {
     let (Some(members), node) = (members.filter(|_| config.is_automatic()), config.node.id) else {
         pending::<!>().await
     };

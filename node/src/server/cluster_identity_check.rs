@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Checks that the data directory matches the configuration, without contacting other members.
-pub fn check_against_config(config: &Config, past: &StoredMembership) -> Result<(), String> {
+pub(crate) fn check_against_config(config: &Config, past: &StoredMembership) -> Result<(), String> {
     let dir = config.node.data_dir.display();
     let Some(cluster) = &config.cluster else {
         if past.group == [config.node.id] {
@@ -79,7 +79,7 @@ fn write_cluster_id(file: &Path, id: &str) {
 
 /// Waits until enough members have reported their membership history. Returns an error if a report
 /// contradicts this node's log.
-pub async fn check_against_members(
+pub(crate) async fn check_against_members(
     config: &Config,
     memory: LocalRaftLogState<'_>,
     members: &Members,
@@ -122,7 +122,7 @@ pub async fn check_against_members(
 
 /// The state of a starting node's Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LocalRaftLogState<'a> {
+pub(crate) enum LocalRaftLogState<'a> {
     /// The log is empty, and the node will join a running cluster.
     Joins,
     /// The log is empty, and the node is an initial member.
@@ -132,7 +132,7 @@ pub enum LocalRaftLogState<'a> {
 }
 
 impl<'a> LocalRaftLogState<'a> {
-    pub fn of(past: &'a StoredMembership, is_empty: bool, joins: bool) -> Self {
+    pub(super) fn of(past: &'a StoredMembership, is_empty: bool, joins: bool) -> Self {
         match () {
             () if is_empty && joins => Self::Joins,
             () if is_empty => Self::None,

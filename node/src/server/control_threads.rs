@@ -24,14 +24,14 @@ const HANG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs one Arbiter per shard, and restarts it if it dies.
 #[derive(Debug)]
-pub struct ShardSupervisor {
+pub(crate) struct ShardSupervisor {
     stopping: Arc<AtomicBool>,
     watchers: Vec<tokio::task::JoinHandle<()>>,
 }
 
 impl ShardSupervisor {
     /// Starts all shards. `stop` receives a message if a dead control thread cannot be replaced.
-    pub fn start(
+    pub(super) fn start(
         shared: &Arc<NodeHandles>,
         inboxes: Vec<Arc<Mutex<Inbox>>>,
         registry: &Arc<ThreadProgressRegistry>,
@@ -68,7 +68,7 @@ impl ShardSupervisor {
     }
 
     /// Ends all shards' actors. Nothing is sent to any peer.
-    pub async fn stop(self) {
+    pub(super) async fn stop(self) {
         self.stopping.store(true, Relaxed);
         for watcher in self.watchers {
             watcher.abort();

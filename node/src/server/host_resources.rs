@@ -23,7 +23,7 @@ const SPARE_THREADS: usize = 12;
 const HUGE_PAGES_SHARDS_MAX: usize = 4;
 
 /// Prepares the process for its shards, and returns their number.
-pub fn prepare(config: &Config) -> Result<usize, StartError> {
+pub(super) fn prepare(config: &Config) -> Result<usize, StartError> {
     let shards = shard_count(config.node.shards, cpus());
     let (needed, limit) = (descriptors_needed(config, shards), host::raise_descriptor_limit());
     if limit < needed {
@@ -39,7 +39,7 @@ pub fn prepare(config: &Config) -> Result<usize, StartError> {
 }
 
 /// The number of control threads. Each has timers, and forms smaller batches if it has fewer tunnels.
-pub fn control_threads(shards: usize) -> usize {
+pub(crate) fn control_threads(shards: usize) -> usize {
     shards.min(cpus().clamp(2, CONTROL_THREADS_MAX))
 }
 
@@ -49,7 +49,7 @@ fn cpus() -> usize {
 
 /// Fails if the process is about to reach its limit of threads. The node would otherwise report that it is
 /// ready, and then be unable to write a snapshot.
-pub fn check_spare_threads() -> io::Result<()> {
+pub(crate) fn check_spare_threads() -> io::Result<()> {
     let gate = RwLock::new(());
     std::thread::scope(|scope| {
         let _closed = gate.write();
@@ -59,7 +59,7 @@ pub fn check_spare_threads() -> io::Result<()> {
 }
 
 /// Returns the remedy for a thread that could not start, as the end of an error message.
-pub fn thread_remedy(error: &io::Error) -> &'static str {
+pub(crate) fn thread_remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::WouldBlock => {
             "; raise the limit of threads (TasksMax in systemd, the container's PID limit, or ulimit -u), or \

@@ -27,7 +27,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An error in taking ownership of the node's groups.
 #[derive(Debug)]
-pub enum GroupOwnershipError {
+pub(crate) enum GroupOwnershipError {
     /// The session table does not answer, or rejects the proposal.
     NotReady(String),
     /// This node's configuration conflicts with the cluster's.
@@ -36,7 +36,7 @@ pub enum GroupOwnershipError {
 
 /// Claims the tunnel groups that this node owned before, or all groups on a standalone node. Returns the
 /// incarnation number, which distinguishes this process from the node's earlier ones.
-pub async fn take(
+pub(super) async fn take(
     table: &TableHandle,
     config: &Config,
     members: Option<&Members>,

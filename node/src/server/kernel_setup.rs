@@ -26,7 +26,7 @@ const TUN_RETRY: Duration = Duration::from_millis(20);
 
 /// Opens the TUN device, or adopts the one that the previous process has left. The inner error is the reason
 /// why the node runs without one. Such a node refuses calls, unless `[tun] enabled` allows them.
-pub fn open_tun(
+pub(crate) fn open_tun(
     config: &Config,
     queues: usize,
     left: Option<InheritedTun>,
@@ -97,7 +97,7 @@ fn open_when_free(wanted: &TunConfig, queues: usize) -> Result<Tun, TunError> {
 
 /// Starts the heartbeats and route announcements for the anycast address. Returns `None` without an anycast
 /// address or a TUN device.
-pub fn start_anycast(
+pub(crate) fn start_anycast(
     config: &Config,
     tun: Option<&Tun>,
     parent: Option<ParentConnection>,
@@ -113,7 +113,7 @@ pub fn start_anycast(
 }
 
 /// Creates the manager of the kernel routes to the TUN device, which change with sessions and reloads.
-pub fn start_routes(
+pub(crate) fn start_routes(
     config: &Config,
     tun: Option<&Tun>,
     presence: Option<&AnycastService>,
@@ -125,7 +125,7 @@ pub fn start_routes(
 }
 
 /// Spreads downstream packets over the packet threads. Returns the text for `holdfast status` if that fails.
-pub fn spread_downloads(config: &Config, tun: &Tun) -> Option<String> {
+pub(crate) fn spread_downloads(config: &Config, tun: &Tun) -> Option<String> {
     let error = tun.spread_by_subscriber(&Vec::from_iter(config.prefix_units())).err()?;
     let text = format!(
         "each tunnel's downloads use one packet thread, because spreading them needs CAP_BPF: {error}"
@@ -134,7 +134,7 @@ pub fn spread_downloads(config: &Config, tun: &Tun) -> Option<String> {
     Some(text)
 }
 
-pub fn describe_tun(config: &Config, tun: Result<&Tun, &String>, note: Option<String>) -> String {
+pub(crate) fn describe_tun(config: &Config, tun: Result<&Tun, &String>, note: Option<String>) -> String {
     let note = note.map(|note| format!("; {note}")).unwrap_or_default();
     match tun {
         Ok(_) => format!("up, MTU {}{note}", config.tun.mtu),
@@ -144,7 +144,7 @@ pub fn describe_tun(config: &Config, tun: Result<&Tun, &String>, note: Option<St
 }
 
 /// Exempts the traffic of subscribers and LACs from connection tracking, unless `[tun] conntrack` is set.
-pub fn exempt_from_conntrack(config: &Config, has_tun: bool) -> Option<NotrackTable> {
+pub(crate) fn exempt_from_conntrack(config: &Config, has_tun: bool) -> Option<NotrackTable> {
     if config.tun.conntrack || !has_tun {
         return None;
     }
@@ -162,7 +162,7 @@ pub fn exempt_from_conntrack(config: &Config, has_tun: bool) -> Option<NotrackTa
 }
 
 /// Keeps the host from telling LACs that the L2TP port is closed once this process has exited.
-pub fn suppress_port_unreachable(config: &Config, has_tun: bool) {
+pub(crate) fn suppress_port_unreachable(config: &Config, has_tun: bool) {
     if !has_tun || is_loopback_only(config) {
         return;
     }
@@ -184,7 +184,7 @@ fn l2tp_ports(config: &Config) -> Vec<u16> {
 }
 
 /// Whether the node listens only on loopback addresses, so that no remote LAC can connect.
-pub fn is_loopback_only(config: &Config) -> bool {
+pub(crate) fn is_loopback_only(config: &Config) -> bool {
     config.node.listen.iter().all(|address| address.ip().is_loopback())
 }
 
@@ -201,7 +201,12 @@ fn fast_interfaces(config: &Config) -> Option<&[String]> {
 
 /// Starts the XDP fast path if it is enabled. Otherwise the XDP links inherited from the previous process are
 /// closed, which detaches its program.
-pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, succession: XdpRestartState) {
+pub(crate) fn start_fast_path(
+    config: &Config,
+    dataplane: &Dataplane,
+    has_tun: bool,
+    succession: XdpRestartState,
+) {
     let Some(interfaces) = fast_interfaces(config).filter(|_| has_tun) else {
         return;
     };
@@ -218,7 +223,7 @@ pub fn start_fast_path(config: &Config, dataplane: &Dataplane, has_tun: bool, su
 }
 
 /// Whether the fast path should keep forwarding after the process exits.
-pub fn fast_path_lingers(config: &Config) -> bool {
+pub(crate) fn fast_path_lingers(config: &Config) -> bool {
     fast_interfaces(config).is_some()
         && !config.tun.linger.is_zero()
         && host::missing_fast_path_capabilities().is_empty()

@@ -16,7 +16,7 @@ use super::startup_status::{self, StartupStatus};
 
 /// The control socket and the HTTP endpoints, with the status that they report during startup.
 #[derive(Debug)]
-pub struct ManagementEndpoints {
+pub(crate) struct ManagementEndpoints {
     pub waits: Arc<StartupStatus>,
     pub listener: Listener,
     /// The HTTP API and the console, if they are configured.
@@ -36,7 +36,7 @@ struct HealthPages {
 impl ManagementEndpoints {
     /// Opens the control socket and the HTTP endpoints. Call it only after this process has locked the data
     /// directory.
-    pub async fn open(config: &Config, metrics: &Arc<Metrics>) -> Result<Self, StartError> {
+    pub(super) async fn open(config: &Config, metrics: &Arc<Metrics>) -> Result<Self, StartError> {
         let waits = Arc::new(StartupStatus::new(config.node.id));
         let listener = Listener::bind(&config.api.socket, config.api.mode)?;
         if let Some(group) = &config.api.group {
@@ -62,7 +62,7 @@ impl ManagementEndpoints {
 
     /// Starts serving HTTP on the addresses of the TUN interface. Call it after that interface has been
     /// created.
-    pub async fn open_on_tun(&self, config: &Config) -> Result<(), StartError> {
+    pub(crate) async fn open_on_tun(&self, config: &Config) -> Result<(), StartError> {
         self.serve_http(config, true).await
     }
 
@@ -89,7 +89,7 @@ impl ManagementEndpoints {
     }
 
     /// Awaits a startup step, and meanwhile answers requests on the control socket with the startup status.
-    pub async fn serve_during<T>(&self, step: impl Future<Output = T>) -> T {
+    pub(crate) async fn serve_during<T>(&self, step: impl Future<Output = T>) -> T {
         tokio::select! {
             done = step => done,
             never = startup_status::serve_control_socket(&self.listener, self.waits.clone(), self.metrics.clone()) => never,
@@ -97,7 +97,7 @@ impl ManagementEndpoints {
     }
 
     /// Switches the health and metrics pages from the startup status to the running node.
-    pub fn hand_over(&self, watched: Arc<NodeHealth>) {
+    pub(crate) fn hand_over(&self, watched: Arc<NodeHealth>) {
         let _ = self.pages.watched.set(watched);
     }
 }

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 
 /// Connects this node to the other members. Returns `None` on a standalone node. Incoming messages are queued
 /// until the table's thread and the shards run.
-pub fn connect_to_members(
+pub(crate) fn connect_to_members(
     config: &Config,
     boot: u64,
     past: StoredMembership,
@@ -49,7 +49,7 @@ pub fn connect_to_members(
 
 /// Creates this node's failure detector. It monitors the members of the Raft group, which may differ from the
 /// configured members.
-pub fn membership(
+pub(super) fn membership(
     config: &Config,
     boot: u64,
     members: &Arc<Members>,

@@ -69,7 +69,7 @@ const LOG_TARGET: &str = "holdfast::server::start";
 
 /// Why the node did not start.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub(crate) enum StartError {
     /// The Raft log or the stored session table cannot be opened.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -120,7 +120,7 @@ pub enum StartError {
 }
 
 /// A running node.
-pub struct RunningNode {
+pub(crate) struct RunningNode {
     pub(super) shared: Arc<NodeHandles>,
     pub(super) process: Arc<ProcessState>,
     pub(super) table_thread: Option<JoinHandle<()>>,
@@ -143,7 +143,7 @@ impl RunningNode {
     /// for. `stop` receives a message if the table's thread ends or a shard loses a thread.
     ///
     /// The function is long because each step needs the results of the earlier steps.
-    pub async fn start(
+    pub(super) async fn start(
         config: Config,
         stop: mpsc::Sender<StopReason>,
         parent: Option<ParentConnection>,

@@ -34,7 +34,7 @@ const FAILURE_EXIT_DELAY: Duration = Duration::from_secs(5);
 
 /// Tracks what a starting node is waiting for.
 #[derive(Debug)]
-pub struct StartupStatus {
+pub(crate) struct StartupStatus {
     node: NodeId,
     message: ArcSwapOption<String>,
     members: OnceLock<Arc<Members>>,
@@ -44,7 +44,7 @@ pub struct StartupStatus {
 }
 
 impl StartupStatus {
-    pub fn new(node: NodeId) -> Self {
+    pub(super) fn new(node: NodeId) -> Self {
         Self {
             node,
             message: ArcSwapOption::empty(),
@@ -57,7 +57,7 @@ impl StartupStatus {
 
     /// Sets and logs the reason for waiting. With `None`, the reason is derived from the state of the
     /// members.
-    pub fn set_wait_reason(&self, text: Option<String>) {
+    pub(crate) fn set_wait_reason(&self, text: Option<String>) {
         let changed = self.message.load().as_deref() != text.as_ref();
         if let Some(text) = text.as_ref().filter(|_| changed) {
             tracing::warn!(target: LOG_TARGET, "{text}");
@@ -67,17 +67,17 @@ impl StartupStatus {
         }
     }
 
-    pub fn set_members(&self, members: Arc<Members>) {
+    pub(super) fn set_members(&self, members: Arc<Members>) {
         let _ = self.members.set(members);
     }
 
-    pub fn set_timeline(&self, timeline: Arc<Timeline>) {
+    pub(crate) fn set_timeline(&self, timeline: Arc<Timeline>) {
         let _ = self.timeline.set(timeline);
     }
 
     /// Aborts the startup after a panic of the session table. A delay lets operators and monitoring see the
     /// report in a restart loop.
-    pub async fn fail(&self, failure: TableFailure) -> StartError {
+    pub(super) async fn fail(&self, failure: TableFailure) -> StartError {
         let text = format!(
             "the session table has failed: {}. The node cannot start. {}",
             failure.cause,
@@ -98,24 +98,24 @@ impl StartupStatus {
     }
 
     /// Returns the failure that was passed to [`Self::fail`], if any.
-    pub fn failure(&self) -> Option<&TableFailure> {
+    pub(super) fn failure(&self) -> Option<&TableFailure> {
         self.failure.get()
     }
 
     /// Whether the node has loaded its table, and can get no further until a frozen member (one whose session
     /// table has panicked) is restarted.
-    pub fn is_waiting_for_frozen_member(&self) -> bool {
+    pub(crate) fn is_waiting_for_frozen_member(&self) -> bool {
         let members = self.members.get().filter(|_| self.failure().is_none());
         members.is_some_and(|members| members.waits_for_frozen(self.node))
     }
 
     /// Allows the operator to promote this node to a one-member cluster while it waits for a quorum. Call it
     /// once the session table is loaded.
-    pub fn allow_promotion(&self, config: Config, table: TableHandle) {
+    pub(crate) fn allow_promotion(&self, config: Config, table: TableHandle) {
         let _ = self.loaded.set((config, table));
     }
 
-    pub fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         let what = match &*self.message.load() {
             Some(message) => message.to_string(),
             None => describe_wait_reason(self.node, self.members.get().map(Arc::as_ref)),
@@ -128,7 +128,7 @@ impl StartupStatus {
 struct StartupCommandHandler(Arc<StartupStatus>);
 
 /// Serves the control socket until the future is dropped.
-pub async fn serve_control_socket(
+pub(crate) async fn serve_control_socket(
     listener: &Listener,
     waits: Arc<StartupStatus>,
     metrics: Arc<Metrics>,
@@ -145,7 +145,7 @@ pub async fn serve_control_socket(
 
 /// Reports a waiting cluster member to systemd as started, because the script that started it may have to
 /// start the other members next.
-pub async fn unblock_service_manager(is_member: bool) -> ! {
+pub(crate) async fn unblock_service_manager(is_member: bool) -> ! {
     if !is_member {
         pending::<!>().await
     }
@@ -159,7 +159,7 @@ pub async fn unblock_service_manager(is_member: bool) -> ! {
 }
 
 /// Describes why a starting node is not ready, and the remedy.
-pub fn describe_wait_reason(node: NodeId, members: Option<&Members>) -> String {
+pub(crate) fn describe_wait_reason(node: NodeId, members: Option<&Members>) -> String {
     match members {
         // A standalone node never has members, and a member has none until it has loaded its table.
         None => "loading its session table: try again in a few seconds".to_owned(),

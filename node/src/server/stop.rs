@@ -33,7 +33,7 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(40);
 
 impl RunningNode {
     /// Stops all parts of the node, and returns the exit code of the process.
-    pub async fn stop(mut self, why: StopReason, health: HealthMonitor) -> ExitCode {
+    pub(super) async fn stop(mut self, why: StopReason, health: HealthMonitor) -> ExitCode {
         self.tasks.end(Phase::Serving);
         drop(health);
         self.stop_recorder.record(match why {

@@ -60,7 +60,7 @@ pub fn parse_date(text: &str) -> Option<Date> {
 }
 
 /// Parses `HH:MM[:SS]`, ignoring fractions of a second.
-pub fn parse_clock(text: &str) -> Option<Time> {
+pub(crate) fn parse_clock(text: &str) -> Option<Time> {
     let (text, fraction) = text.split_once('.').unwrap_or((text, ""));
     let numbers: Option<Vec<u8>> = text.split(':').map(|number| number.parse().ok()).collect();
     match numbers.filter(|_| fraction.bytes().all(|byte| byte.is_ascii_digit()))?[..] {

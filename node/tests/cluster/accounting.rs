@@ -13,12 +13,12 @@ const PING_OCTETS: u64 = 32;
 
 const INPUT_OCTETS: (u8, u8) = (42, 52);
 const OUTPUT_OCTETS: (u8, u8) = (43, 53);
-pub const INPUT_PACKETS: u8 = 47;
+pub(crate) const INPUT_PACKETS: u8 = 47;
 const OUTPUT_PACKETS: u8 = 48;
 const CLASS: u8 = 25;
-pub const TERMINATE_CAUSE: u8 = 49;
+pub(crate) const TERMINATE_CAUSE: u8 = 49;
 
-pub fn radius_section(server: &MockRadius) -> String {
+pub(crate) fn radius_section(server: &MockRadius) -> String {
     let (address, access, accounting) = (server.access.ip(), server.access.port(), server.accounting.port());
     format!(
         "[[radius]]\naddress = \"{address}\"\nauth_port = {access}\nacct_port = {accounting}\nsecret = \"{SECRET}\"\n\
@@ -35,7 +35,7 @@ fn start(cluster: &TestCluster) -> (MockRadius, Vec<Process>) {
     (server, daemons)
 }
 
-pub fn wait_for_records(
+pub(crate) fn wait_for_records(
     cluster: &TestCluster,
     line: &mut PingingLac,
     server: &MockRadius,

@@ -20,20 +20,20 @@ use crate::subscriber_traffic::{PingingLac, l2tp_address};
 const USER: &str = "257";
 
 /// Sends CoA and Disconnect requests, and receives their replies.
-pub struct CoaClient {
+pub(crate) struct CoaClient {
     pub socket: UdpSocket,
     next: u8,
 }
 
 impl CoaClient {
-    pub fn new(cluster: &TestCluster) -> Self {
+    pub(crate) fn new(cluster: &TestCluster) -> Self {
         let socket = UdpSocket::bind((cluster.address(0), 0)).expect("a loopback address");
         socket.set_read_timeout(Some(Duration::from_millis(5))).expect("a timeout");
         Self { socket, next: 0 }
     }
 
     /// Builds a request whose Event-Timestamp is `age` seconds old.
-    pub fn request(
+    pub(crate) fn request(
         &mut self,
         code: Code,
         age: u64,
@@ -51,7 +51,7 @@ impl CoaClient {
         builder.finish_request(secret.as_bytes()).expect("it fits")
     }
 
-    pub fn send(&self, cluster: &TestCluster, node: u8, request: &[u8]) {
+    pub(crate) fn send(&self, cluster: &TestCluster, node: u8, request: &[u8]) {
         let to = (cluster.address(node), 3799);
         self.socket.send_to(request, to).expect("sent");
     }

@@ -15,13 +15,13 @@ use holdfast_management::api::InjectedFault;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-pub const POOL: &str = "100.64.0.0/24";
+pub(crate) const POOL: &str = "100.64.0.0/24";
 
 /// The tunnel secret.
-pub const SECRET: &str = "hunter2";
+pub(crate) const SECRET: &str = "hunter2";
 
 /// How many calls have a configured user, in each of the LAC tunnels 1 and 2.
-pub const CALLS: u16 = 120;
+pub(crate) const CALLS: u16 = 120;
 
 /// Addresses per test cluster: one for a LAC and four for nodes.
 const ADDRESSES: u8 = 5;
@@ -29,14 +29,14 @@ const ADDRESSES: u8 = 5;
 const CLUSTERS_PER_NETWORK: u8 = 50;
 
 /// A directory with certificates for four nodes, and a loopback address for each.
-pub struct TestCluster {
+pub(crate) struct TestCluster {
     pub dir: tempfile::TempDir,
     /// The first three octets of the addresses in 127.0.0.0/8, and the last octet of node 0.
     addresses: ([u8; 3], u8),
 }
 
 impl TestCluster {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         static NEXT_CLUSTER: AtomicU8 = AtomicU8::new(0);
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let number = NEXT_CLUSTER.fetch_add(1, Ordering::Relaxed);
@@ -58,22 +58,22 @@ impl TestCluster {
         cluster
     }
 
-    pub fn node(&self, node: u8) -> NodeHandle {
+    pub(crate) fn node(&self, node: u8) -> NodeHandle {
         let [config, log] = ["toml", "log"].map(|extension| self.path(&format!("{node}.{extension}")));
         NodeHandle::new(env!("CARGO_BIN_EXE_holdfast").as_ref(), &config, &log)
     }
 
-    pub fn address(&self, node: u8) -> String {
+    pub(crate) fn address(&self, node: u8) -> String {
         let ([a, b, c], first) = self.addresses;
         format!("{a}.{b}.{c}.{}", first + node)
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
     /// Writes `N.toml`. `more` is appended to `[cluster]`.
-    pub fn configure(&self, node: u8, members: &[u8], pool: &str, more: &str) {
+    pub(crate) fn configure(&self, node: u8, members: &[u8], pool: &str, more: &str) {
         let (dir, address) = (self.dir.path().display(), self.address(node));
         let sections =
             fs::read_to_string(self.path(&format!("pki/node-{node}.toml"))).expect("init wrote it");
@@ -96,27 +96,27 @@ impl TestCluster {
     }
 
     /// Returns the `[[user]]` sections that all nodes have.
-    pub fn users(&self) -> String {
+    pub(crate) fn users(&self) -> String {
         users()
     }
 
     /// Edits a node's configuration file and reloads it.
-    pub fn edit(&self, node: u8, change: impl Fn(&str) -> String) {
+    pub(crate) fn edit(&self, node: u8, change: impl Fn(&str) -> String) {
         self.node(node).reload(|text| change(&text)).expect("the reload succeeds");
     }
 
-    pub fn command(&self, args: &[&str]) -> Command {
+    pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
         command.current_dir(self.dir.path()).env_clear().env("HOME", self.dir.path()).args(args);
         command
     }
 
-    pub fn holdfast(&self, args: &[&str]) -> Output {
+    pub(crate) fn holdfast(&self, args: &[&str]) -> Output {
         holdfast_host::command::output(&mut self.command(args)).expect("the program runs")
     }
 
     /// Runs a `holdfast cluster` subcommand on a node.
-    pub fn cluster(&self, node: u8, order: &[&str]) -> Output {
+    pub(crate) fn cluster(&self, node: u8, order: &[&str]) -> Output {
         let file = format!("{node}.toml");
         let mut args = vec!["cluster"];
         args.extend(order);
@@ -125,24 +125,24 @@ impl TestCluster {
     }
 
     /// Returns a node's cluster status, or null if the node does not answer.
-    pub fn status(&self, node: u8) -> Value {
+    pub(crate) fn status(&self, node: u8) -> Value {
         let output = self.cluster(node, &["status", "--json"]);
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
 
     /// Returns the value of a node's counter, or 0 if the node does not answer.
-    pub fn counter(&self, node: u8, name: &str) -> u64 {
+    pub(crate) fn counter(&self, node: u8, name: &str) -> u64 {
         self.status_value(node, "counters", name, "value")
     }
 
     /// How often a node has hit a limit; 0 while it does not answer.
-    pub fn hits(&self, node: u8, limit: &str) -> u64 {
+    pub(crate) fn hits(&self, node: u8, limit: &str) -> u64 {
         self.status_value(node, "limits", limit, "hits")
     }
 
     /// Counts the signs, in a node's counters and log, of a stall of 200 ms or more. A node may drop PPP
     /// frames then, for example because its lease (the leader's permission to serve its tunnels) has expired.
-    pub fn stalls(&self, node: u8) -> u64 {
+    pub(crate) fn stalls(&self, node: u8) -> u64 {
         let status = self.counters(node);
         let rows = status["counters"].as_array().into_iter().flatten();
         let signs = rows.filter(|row| {
@@ -166,7 +166,7 @@ impl TestCluster {
         row.and_then(|row| row[key].as_u64()).unwrap_or(0)
     }
 
-    pub fn start(&self, node: u8) -> Process {
+    pub(crate) fn start(&self, node: u8) -> Process {
         let log = File::create(self.path(&format!("{node}.log"))).expect("a log");
         let mut command = self.command(&["run", "--config", &format!("{node}.toml")]);
         command.env("HOLDFAST_FAULT_INJECTION", "1");
@@ -174,11 +174,11 @@ impl TestCluster {
     }
 
     /// Injects a fault that makes a node treat a used address as free.
-    pub fn forget_address(&self, node: u8, address: Ipv4Addr) {
+    pub(crate) fn forget_address(&self, node: u8, address: Ipv4Addr) {
         self.node(node).inject(InjectedFault::ForgetAddress(address)).expect("faults may be injected");
     }
 
-    pub fn start_three(&self) -> [Process; 3] {
+    pub(crate) fn start_three(&self) -> [Process; 3] {
         let is_new = self.log(1).is_empty();
         let daemons = [1, 2, 3].map(|node| self.start(node));
         (1..=3).for_each(|node| self.until_all_groups_owned(node, &[1, 2, 3]));
@@ -194,7 +194,7 @@ impl TestCluster {
 
     /// Waits until `node` sees the 256 tunnel groups spread evenly over `members`, to within one group.
     /// Witnesses, which only vote, are left out.
-    pub fn until_balanced(&self, node: u8, members: &[u8]) {
+    pub(crate) fn until_balanced(&self, node: u8, members: &[u8]) {
         self.until("the shares are even", || {
             let status = self.status(node);
             let serving = members.iter().filter(|id| member(&status, **id, "witness") != true);
@@ -204,12 +204,12 @@ impl TestCluster {
         });
     }
 
-    pub fn log(&self, node: u8) -> String {
+    pub(crate) fn log(&self, node: u8) -> String {
         self.node(node).log()
     }
 
     /// Waits until `node` sees a leader, and all tunnel groups belong to `owners`, which are all alive.
-    pub fn until_all_groups_owned(&self, node: u8, owners: &[u8]) {
+    pub(crate) fn until_all_groups_owned(&self, node: u8, owners: &[u8]) {
         self.until("all groups have a live owner", || {
             let status = self.status(node);
             let groups = owners.iter().map(|owner| member(&status, *owner, "groups").as_u64());
@@ -220,7 +220,7 @@ impl TestCluster {
         });
     }
 
-    pub fn leader(&self, asked: u8) -> u8 {
+    pub(crate) fn leader(&self, asked: u8) -> u8 {
         let mut leader = 0;
         self.until("there is a leader", || {
             leader = self.status(asked)["leader"].as_u64().unwrap_or(0) as u8;
@@ -230,27 +230,27 @@ impl TestCluster {
     }
 
     /// Repeats a cluster command on the current leader until it succeeds.
-    pub fn retry_on_leader(&self, asked: u8, order: &[&str]) {
+    pub(crate) fn retry_on_leader(&self, asked: u8, order: &[&str]) {
         self.until(&order.join(" "), || self.cluster(self.leader(asked), order).status.success());
     }
 
     #[track_caller]
-    pub fn until(&self, what: &str, done: impl FnMut() -> bool) {
+    pub(crate) fn until(&self, what: &str, done: impl FnMut() -> bool) {
         wait::until(what, done);
     }
 
-    pub fn logs(&self) -> String {
+    pub(crate) fn logs(&self) -> String {
         (1..=4).map(|node| format!("--- node {node}\n{}", self.log(node))).collect()
     }
 }
 
-pub fn stop_all(daemons: impl IntoIterator<Item = Process>, signal: Signal) {
+pub(crate) fn stop_all(daemons: impl IntoIterator<Item = Process>, signal: Signal) {
     for daemon in daemons {
         daemon.stop(signal);
     }
 }
 
-pub fn text(octets: &[u8]) -> String {
+pub(crate) fn text(octets: &[u8]) -> String {
     String::from_utf8_lossy(octets).into_owned()
 }
 
@@ -261,12 +261,12 @@ fn users() -> String {
 }
 
 /// Returns a field of one node's row in a cluster status, or null if it is missing.
-pub fn member(status: &Value, node: u8, key: &str) -> Value {
+pub(crate) fn member(status: &Value, node: u8, key: &str) -> Value {
     let rows = status["nodes"].as_array();
     let row = rows.and_then(|rows| rows.iter().find(|row| row["id"] == node));
     row.map_or(Value::Null, |row| row[key].clone())
 }
 
-pub fn others(than: u8) -> Vec<u8> {
+pub(crate) fn others(than: u8) -> Vec<u8> {
     (1..=3).filter(|node| *node != than).collect()
 }

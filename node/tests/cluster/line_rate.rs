@@ -12,7 +12,7 @@ use crate::test_lac::connect_lac;
 const POLICY: &str = "[[policy]]\nname = 'dsl'\nrate_down = '80M'\nrate_up = '200M'\nline_percent_down = 90\n\
     line_percent_up = 50\nline_type = 'ethernet'\n";
 
-pub fn session(cluster: &TestCluster, node: u8) -> SessionInfo {
+pub(crate) fn session(cluster: &TestCluster, node: u8) -> SessionInfo {
     let output = cluster.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
     let sessions: Vec<SessionInfo> = serde_json::from_slice(&output.stdout).unwrap_or_default();
     sessions.into_iter().next().unwrap_or_default()

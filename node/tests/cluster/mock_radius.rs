@@ -12,21 +12,21 @@ use holdfast_aaa::radius::authenticator::hide_tunnel_password;
 use holdfast_aaa::radius::{Builder, Packet, verify_request};
 use holdfast_config::radius_attributes::dictionary::{Code, TUNNEL_TYPE_L2TP, attribute};
 
-pub const SECRET: &str = "radius-secret";
+pub(crate) const SECRET: &str = "radius-secret";
 
 /// The Tunnel-Password for switched sessions.
-pub const NEXT_SECRET: &[u8] = b"between two LNSs";
+pub(crate) const NEXT_SECRET: &[u8] = b"between two LNSs";
 
 /// Acct-Status-Type.
-pub const START: u32 = 1;
-pub const STOP: u32 = 2;
-pub const INTERIM: u32 = 3;
-pub const ON: u32 = 7;
-pub const OFF: u32 = 8;
+pub(crate) const START: u32 = 1;
+pub(crate) const STOP: u32 = 2;
+pub(crate) const INTERIM: u32 = 3;
+pub(crate) const ON: u32 = 7;
+pub(crate) const OFF: u32 = 8;
 
 /// An Accounting-Request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReceivedAccountingRequest {
+pub(crate) struct ReceivedAccountingRequest {
     pub status: u32,
     /// Acct-Session-Id.
     pub name: Vec<u8>,
@@ -42,12 +42,12 @@ impl ReceivedAccountingRequest {
         Self { status: status.u32().expect("four octets"), name: name.value.to_vec(), attributes }
     }
 
-    pub fn number(&self, kind: u8) -> Option<u32> {
+    pub(crate) fn number(&self, kind: u8) -> Option<u32> {
         let (_, value) = self.attributes.iter().find(|(found, _)| *found == kind)?;
         Some(u32::from_be_bytes(value.as_slice().try_into().expect("four octets")))
     }
 
-    pub fn octets(&self, low: u8, high: u8) -> u64 {
+    pub(crate) fn octets(&self, low: u8, high: u8) -> u64 {
         let number = |kind| u64::from(self.number(kind).expect("the attribute exists"));
         number(high) << 32 | number(low)
     }
@@ -72,7 +72,7 @@ struct ServerState {
 }
 
 /// The mock server, with one thread for authentication and one for accounting.
-pub struct MockRadius {
+pub(crate) struct MockRadius {
     pub access: SocketAddr,
     pub accounting: SocketAddr,
     shared: Arc<ServerState>,
@@ -80,12 +80,12 @@ pub struct MockRadius {
 }
 
 impl MockRadius {
-    pub fn start(address: &str) -> Self {
+    pub(crate) fn start(address: &str) -> Self {
         Self::with_state(address, ServerState::default())
     }
 
     /// Starts a server that accepts every login with the attributes that `fill` writes.
-    pub fn accepting_all(address: &str, fill: impl Fn(&mut Builder) + Send + Sync + 'static) -> Self {
+    pub(crate) fn accepting_all(address: &str, fill: impl Fn(&mut Builder) + Send + Sync + 'static) -> Self {
         Self::with_state(address, ServerState { accept_with: Some(Box::new(fill)), ..ServerState::default() })
     }
 
@@ -103,34 +103,34 @@ impl MockRadius {
         Self { access, accounting, shared, threads }
     }
 
-    pub fn set_silent(&self, silent: bool) {
+    pub(crate) fn set_silent(&self, silent: bool) {
         self.shared.unresponsive.store(silent, SeqCst);
     }
 
-    pub fn drop_logins(&self, prefix: Option<&'static str>) {
+    pub(crate) fn drop_logins(&self, prefix: Option<&'static str>) {
         *self.shared.dropped.lock().expect("the lock is not poisoned") = prefix;
     }
 
     /// Gives all further logins the reply for `user`, as after a change in the server's database.
-    pub fn reply_as(&self, user: &str) {
+    pub(crate) fn reply_as(&self, user: &str) {
         *self.shared.reply_as.lock().expect("the lock is not poisoned") = Some(user.to_owned());
     }
 
     /// Returns the user names of the Access-Requests, without consecutive duplicates.
-    pub fn requested_users(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn requested_users(&self) -> Vec<Vec<u8>> {
         let mut names = self.shared.users.lock().expect("the lock is not poisoned").clone();
         names.dedup();
         names
     }
 
     /// Returns the accounting records with this Acct-Status-Type, including retransmissions.
-    pub fn records(&self, status: u32) -> Vec<ReceivedAccountingRequest> {
+    pub(crate) fn records(&self, status: u32) -> Vec<ReceivedAccountingRequest> {
         let received = self.shared.received.lock().expect("the lock is not poisoned");
         received.iter().filter(|received| received.status == status).cloned().collect()
     }
 
     /// Returns the Acct-Status-Types in the order received, without consecutive duplicates.
-    pub fn status_sequence(&self) -> Vec<u32> {
+    pub(crate) fn status_sequence(&self) -> Vec<u32> {
         let received = self.shared.received.lock().expect("the lock is not poisoned");
         let mut order: Vec<u32> = received.iter().map(|received| received.status).collect();
         order.dedup();

@@ -6,11 +6,11 @@ use crate::fixture::TestCluster;
 use crate::test_lac::connect_lac;
 
 /// A LAC with one tunnel and one call.
-pub struct SingleCallLac(ConnectedLac);
+pub(crate) struct SingleCallLac(ConnectedLac);
 
 impl SingleCallLac {
     /// Dials a node with tunnel id `tunnel`, 1 or 2.
-    pub fn dial(cluster: &TestCluster, node: u8, tunnel: u16) -> Self {
+    pub(crate) fn dial(cluster: &TestCluster, node: u8, tunnel: u16) -> Self {
         let mut caller = connect_lac(&cluster.address(node), tunnel);
         caller.until("the tunnel is up", |caller| caller.lac.established);
         caller.place_call(1);
@@ -18,12 +18,12 @@ impl SingleCallLac {
     }
 
     /// Sends all further packets to `node`, as after a routing change.
-    pub fn route_to(&mut self, cluster: &TestCluster, node: u8) {
+    pub(crate) fn route_to(&mut self, cluster: &TestCluster, node: u8) {
         self.0.send_to(&cluster.address(node));
     }
 
     /// Waits until the subscriber's interface is up.
-    pub fn until_up(&mut self) {
+    pub(crate) fn until_up(&mut self) {
         self.0.until("the subscriber is up", |caller| {
             caller.lac.line.calls.values().any(|call| call.client.is_up())
         });
@@ -31,7 +31,7 @@ impl SingleCallLac {
 
     /// Waits until a node has acknowledged a new control message of the LAC, and asserts that the session is
     /// still up.
-    pub fn until_answered(&mut self) {
+    pub(crate) fn until_answered(&mut self) {
         let queued = self.0.lac.line.connection.progress().queued;
         self.0.until("an LNS answers the LAC", |caller| {
             let progress = caller.lac.line.connection.progress();

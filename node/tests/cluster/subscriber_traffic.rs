@@ -27,7 +27,7 @@ const IPV4: [u8; 4] = [0xff, 3, 0, 0x21];
 const LCP: [u8; 4] = [0xff, 3, 0xc0, 0x21];
 
 /// A LAC with one call, whose subscriber sends pings.
-pub struct PingingLac {
+pub(crate) struct PingingLac {
     socket: UdpSocket,
     lac: ScriptedLac,
     started: Instant,
@@ -53,7 +53,7 @@ pub struct PingingLac {
 
 impl PingingLac {
     /// Places a call at a node, and waits until the subscriber is online.
-    pub fn dial(cluster: &TestCluster, node: u8, sequencing: bool) -> Self {
+    pub(crate) fn dial(cluster: &TestCluster, node: u8, sequencing: bool) -> Self {
         let mut line = Self::new(cluster, node, sequencing);
         line.until_online(cluster);
         line
@@ -99,7 +99,7 @@ impl PingingLac {
         timers.any(|at| at <= self.started.elapsed())
     }
 
-    pub fn poll(&mut self) {
+    pub(crate) fn poll(&mut self) {
         let mut buffer = [0; 2048];
         // An error is a timeout, or an ICMP error from a killed node.
         if let Ok((length, _)) = self.socket.recv_from(&mut buffer) {
@@ -187,7 +187,7 @@ impl PingingLac {
     }
 
     /// Sends one ping through each of these nodes. Returns how many pings were sent and answered so far.
-    pub fn ping_once(&mut self, cluster: &TestCluster, nodes: &[u8]) -> [u64; 2] {
+    pub(crate) fn ping_once(&mut self, cluster: &TestCluster, nodes: &[u8]) -> [u64; 2] {
         for node in nodes {
             if self.is_online() {
                 self.ping(l2tp_address(cluster, *node));
@@ -199,18 +199,18 @@ impl PingingLac {
     }
 
     /// Whether the LNS has cleared the call.
-    pub fn is_cleared(&self) -> bool {
+    pub(crate) fn is_cleared(&self) -> bool {
         self.lac.first().over
     }
 
-    pub fn hang_up(&mut self) {
+    pub(crate) fn hang_up(&mut self) {
         let session = *self.lac.line.calls.keys().next().expect("a call");
         let now = self.started.elapsed();
         self.lac.hang_up(now, session);
     }
 
     /// Waits until the LNS has acknowledged all control messages of the LAC.
-    pub fn until_acknowledged(&mut self, cluster: &TestCluster) {
+    pub(crate) fn until_acknowledged(&mut self, cluster: &TestCluster) {
         cluster.until("the LNS has acknowledged everything", || {
             self.poll();
             let progress = self.lac.line.connection.progress();
@@ -220,7 +220,7 @@ impl PingingLac {
 
     /// Pings through all these nodes, and waits until every ping is answered. Returns the total number of
     /// pings so far.
-    pub fn ping_evenly(&mut self, cluster: &TestCluster, nodes: &[u8]) -> u32 {
+    pub(crate) fn ping_evenly(&mut self, cluster: &TestCluster, nodes: &[u8]) -> u32 {
         // A member drops the pings until it has applied the login, which may be after the owner's reply.
         cluster.until("all nodes have the session", || {
             self.poll();
@@ -258,14 +258,14 @@ impl PingingLac {
     }
 
     /// Asserts that at least `at_least` data messages have arrived, each with a different Ns.
-    pub fn assert_unique_ns(&self, at_least: usize) {
+    pub(crate) fn assert_unique_ns(&self, at_least: usize) {
         let twice: Vec<_> = self.ns_counts.iter().filter(|(_, count)| **count > 1).collect();
         assert!(twice.is_empty(), "duplicate Ns values: {twice:?}");
         assert!(self.ns_counts.len() >= at_least, "{}", self.ns_counts.len());
     }
 }
 
-pub fn l2tp_address(cluster: &TestCluster, node: u8) -> SocketAddr {
+pub(crate) fn l2tp_address(cluster: &TestCluster, node: u8) -> SocketAddr {
     format!("{}:1701", cluster.address(node)).parse().expect("an address")
 }
 

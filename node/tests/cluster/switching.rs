@@ -16,8 +16,8 @@ use crate::mock_radius::{MockRadius, ReceivedAccountingRequest, SECRET as RADIUS
 use crate::subscriber_traffic::PingingLac;
 use crate::test_lac::connect_lac;
 
-pub mod mocks;
-pub mod next_lns;
+pub(crate) mod mocks;
+pub(crate) mod next_lns;
 
 /// The address pool of the next LNS.
 const NEXT_POOL: &str = "100.66.0.0/24";
@@ -52,7 +52,7 @@ fn forward_section(cluster: &TestCluster, selector: &str) -> String {
     )
 }
 
-pub fn sessions(cluster: &TestCluster, node: u8) -> Value {
+pub(crate) fn sessions(cluster: &TestCluster, node: u8) -> Value {
     let output = cluster.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }

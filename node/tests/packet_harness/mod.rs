@@ -23,33 +23,33 @@ use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, SockaddrSt
 use tokio::sync::mpsc;
 
 /// The node's own address in all sessions.
-pub const OWN: Ipv4Addr = Ipv4Addr::new(10, 255, 0, 1);
+pub(crate) const OWN: Ipv4Addr = Ipv4Addr::new(10, 255, 0, 1);
 
 /// The LCP magic numbers of all sessions.
-pub const MAGICS: MagicNumbers = MagicNumbers { local: 7, peer: 9 };
+pub(crate) const MAGICS: MagicNumbers = MagicNumbers { local: 7, peer: 9 };
 
 /// How long a test waits for an expected event.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub fn tunnel_id(id: u16) -> TunnelId {
+pub(crate) fn tunnel_id(id: u16) -> TunnelId {
     TunnelId::new(id).expect("not zero")
 }
 
-pub fn session_id(id: u16) -> SessionId {
+pub(crate) fn session_id(id: u16) -> SessionId {
     SessionId::new(id).expect("not zero")
 }
 
-pub struct Lns {
+pub(crate) struct Lns {
     pub dataplane: Dataplane,
     pub inbound: Vec<mpsc::Receiver<InboundMessage>>,
 }
 
 impl Lns {
-    pub fn start(listen: &str, shards: usize, tun: Option<Tun>) -> Self {
+    pub(crate) fn start(listen: &str, shards: usize, tun: Option<Tun>) -> Self {
         Self::start_in_cluster(listen, shards, tun, None)
     }
 
-    pub fn start_in_cluster(
+    pub(crate) fn start_in_cluster(
         listen: &str,
         shards: usize,
         tun: Option<Tun>,
@@ -64,11 +64,11 @@ impl Lns {
         Self { dataplane, inbound }
     }
 
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.dataplane.addresses()[0]
     }
 
-    pub fn send_ppp(
+    pub(crate) fn send_ppp(
         &self,
         route: PppFrameAddressing,
         frame: Vec<u8>,
@@ -80,7 +80,7 @@ impl Lns {
         Ok(())
     }
 
-    pub fn add_tunnel(&self, id: u16, peer: SocketAddr, local: SocketAddr) {
+    pub(crate) fn add_tunnel(&self, id: u16, peer: SocketAddr, local: SocketAddr) {
         let entry = TunnelEntry {
             ipsec: None,
             is_dialled: false,
@@ -94,7 +94,7 @@ impl Lns {
     }
 
     /// An open session whose ids are the same on both sides.
-    pub fn session(&self, tunnel: u16, session: u16, address: [u8; 4]) -> SessionEntry {
+    pub(crate) fn session(&self, tunnel: u16, session: u16, address: [u8; 4]) -> SessionEntry {
         SessionEntry {
             vrf: Default::default(),
             tunnel: tunnel_id(tunnel),
@@ -120,19 +120,19 @@ impl Lns {
         }
     }
 
-    pub fn add_session(&self, tunnel: u16, session: u16, address: [u8; 4]) -> Arc<SharedSessionState> {
+    pub(crate) fn add_session(&self, tunnel: u16, session: u16, address: [u8; 4]) -> Arc<SharedSessionState> {
         let entry = self.session(tunnel, session, address);
         let shared = Arc::clone(&entry.shared);
         self.update(TableUpdate::Session(entry));
         shared
     }
 
-    pub fn update(&self, update: TableUpdate) {
+    pub(crate) fn update(&self, update: TableUpdate) {
         self.dataplane.update(update).expect("the threads run");
     }
 
     /// Waits until the totals of all shards satisfy `condition`.
-    pub fn wait(&self, what: &str, condition: impl Fn(&[ShardTotals]) -> bool) -> Vec<ShardTotals> {
+    pub(crate) fn wait(&self, what: &str, condition: impl Fn(&[ShardTotals]) -> bool) -> Vec<ShardTotals> {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let totals = self.dataplane.totals();
@@ -146,16 +146,16 @@ impl Lns {
 
     /// Waits until a counter's sum over all shards equals `expected`. A counter may be updated after its
     /// packet was sent.
-    pub fn wait_for(&self, metric: fn(&ShardTotals) -> u64, expected: u64) -> Vec<ShardTotals> {
+    pub(crate) fn wait_for(&self, metric: fn(&ShardTotals) -> u64, expected: u64) -> Vec<ShardTotals> {
         self.wait("a figure", |totals| sum(totals, metric) == expected)
     }
 
-    pub fn wait_for_drops(&self, reason: DropReason, count: u64) {
+    pub(crate) fn wait_for_drops(&self, reason: DropReason, count: u64) {
         self.wait(reason.name(), |totals| dropped(totals, reason) == count);
     }
 
     /// Waits for the next message from `shard` to the control plane.
-    pub fn next(&mut self, shard: usize) -> InboundMessage {
+    pub(crate) fn next(&mut self, shard: usize) -> InboundMessage {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             if let Ok(message) = self.inbound[shard].try_recv() {
@@ -167,41 +167,41 @@ impl Lns {
     }
 }
 
-pub fn sum(totals: &[ShardTotals], metric: impl Fn(&ShardTotals) -> u64) -> u64 {
+pub(crate) fn sum(totals: &[ShardTotals], metric: impl Fn(&ShardTotals) -> u64) -> u64 {
     totals.iter().map(metric).sum()
 }
 
-pub fn dropped(totals: &[ShardTotals], reason: DropReason) -> u64 {
+pub(crate) fn dropped(totals: &[ShardTotals], reason: DropReason) -> u64 {
     totals.iter().map(|shard| shard.dropped(reason)).sum()
 }
 
-pub struct Lac {
+pub(crate) struct Lac {
     pub socket: UdpSocket,
 }
 
 impl Lac {
-    pub fn new(address: &str) -> Self {
+    pub(crate) fn new(address: &str) -> Self {
         let socket = UdpSocket::bind(address).expect("a loopback socket");
         socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
         Self { socket }
     }
 
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.socket.local_addr().expect("it is bound")
     }
 
-    pub fn send(&self, datagram: &[u8], to: SocketAddr) {
+    pub(crate) fn send(&self, datagram: &[u8], to: SocketAddr) {
         self.socket.send_to(datagram, to).expect("sending on loopback");
     }
 
-    pub fn receive(&self) -> (Vec<u8>, SocketAddr) {
+    pub(crate) fn receive(&self) -> (Vec<u8>, SocketAddr) {
         let mut buffer = [0; 4096];
         let (length, from) = self.socket.recv_from(&mut buffer).expect("a datagram arrives");
         (buffer[..length].to_vec(), from)
     }
 
     /// A datagram and the TOS or Traffic Class of its IP header.
-    pub fn receive_with_tos(&self) -> (Vec<u8>, u8) {
+    pub(crate) fn receive_with_tos(&self) -> (Vec<u8>, u8) {
         let mut buffer = [0; 4096];
         let mut control = nix::cmsg_space!(i32, i32);
         let mut slices = [IoSliceMut::new(&mut buffer)];
@@ -218,7 +218,7 @@ impl Lac {
     }
 
     /// Sends all `datagrams`, each of `size` octets, as one GSO super-packet.
-    pub fn send_super_packet(&self, datagrams: &[u8], size: u16, to: SocketAddr) {
+    pub(crate) fn send_super_packet(&self, datagrams: &[u8], size: u16, to: SocketAddr) {
         let slices = [IoSlice::new(datagrams)];
         let control = [ControlMessage::UdpGsoSegments(&size)];
         let to = SockaddrStorage::from(to);
@@ -228,25 +228,25 @@ impl Lac {
 }
 
 /// An unsequenced data message.
-pub fn data(tunnel: u16, session: u16, frame: &[u8]) -> Vec<u8> {
+pub(crate) fn data(tunnel: u16, session: u16, frame: &[u8]) -> Vec<u8> {
     let [t1, t2] = tunnel.to_be_bytes();
     let [s1, s2] = session.to_be_bytes();
     [&[0, 2, t1, t2, s1, s2], frame].concat()
 }
 
 /// An IPv4 packet in a data message.
-pub fn ip_data(tunnel: u16, session: u16, packet: &[u8]) -> Vec<u8> {
+pub(crate) fn ip_data(tunnel: u16, session: u16, packet: &[u8]) -> Vec<u8> {
     data(tunnel, session, &[&[0xff, 3, 0, 0x21], packet].concat())
 }
 
 /// An acknowledgement without a body.
-pub fn zlb(tunnel: u16) -> Vec<u8> {
+pub(crate) fn zlb(tunnel: u16) -> Vec<u8> {
     let [t1, t2] = tunnel.to_be_bytes();
     vec![0xc8, 2, 0, 12, t1, t2, 0, 0, 0, 1, 0, 1]
 }
 
 /// An Echo-Request with `payload` octets of payload and the given TOS.
-pub fn ping(from: [u8; 4], to: Ipv4Addr, sequence: u16, payload: usize, tos: u8) -> Vec<u8> {
+pub(crate) fn ping(from: [u8; 4], to: Ipv4Addr, sequence: u16, payload: usize, tos: u8) -> Vec<u8> {
     let mut packet = Vec::new();
     PacketBuilder::ipv4(from, to.octets(), 64)
         .icmpv4_echo_request(7, sequence)
@@ -258,11 +258,11 @@ pub fn ping(from: [u8; 4], to: Ipv4Addr, sequence: u16, payload: usize, tos: u8)
 }
 
 /// Recomputes the checksum of an IPv4 header without options.
-pub fn set_checksum(packet: &mut [u8]) {
+pub(crate) fn set_checksum(packet: &mut [u8]) {
     let header = etherparse::Ipv4HeaderSlice::from_slice(packet).expect("well formed").to_header();
     packet[10..12].copy_from_slice(&header.calc_header_checksum().to_be_bytes());
 }
 
-pub fn is_ipv6(address: SocketAddr) -> bool {
+pub(crate) fn is_ipv6(address: SocketAddr) -> bool {
     matches!(address.ip(), IpAddr::V6(_))
 }

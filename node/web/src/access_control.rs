@@ -4,7 +4,7 @@
 mod csrf;
 mod failed_login_limit;
 mod fair_shares;
-pub mod limited_tokens;
+pub(crate) mod limited_tokens;
 mod password_check;
 mod request_limits;
 mod single_sign_on;
@@ -25,20 +25,20 @@ use super::error::{RequestFailure, Result};
 use super::login_and_link_keys::SignableClaim;
 use super::server::Connection;
 use super::{WebState, audit, credentials, now_unix_s};
-pub use fair_shares::StreamSlot;
-pub use password_check::{BROWSER_COOKIE, KnownBrowser};
-pub use request_limits::{AnonymousRequest, RequestLimits};
+pub(crate) use fair_shares::StreamSlot;
+pub(crate) use password_check::{BROWSER_COOKIE, KnownBrowser};
+pub(crate) use request_limits::{AnonymousRequest, RequestLimits};
 
 const LOG_TARGET: &str = "holdfast::web::guard";
 
 /// The cookie of a console login.
-pub const LOGIN_COOKIE: &str = "holdfast_login";
+pub(crate) const LOGIN_COOKIE: &str = "holdfast_login";
 /// The form field with the CSRF token, which proves that the form comes from the console.
-pub const CSRF_FIELD: &str = "csrf";
+pub(crate) const CSRF_FIELD: &str = "csrf";
 
 /// The access rule of a route.
 #[derive(Clone, Copy, Debug)]
-pub struct AccessRule {
+pub(crate) struct AccessRule {
     /// The minimum role. `None` if the route needs no account.
     pub role: Option<Role>,
     /// Whether each request is written to the audit log.
@@ -48,7 +48,7 @@ pub struct AccessRule {
 
 /// The kind of client that a route serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientKind {
+pub(crate) enum ClientKind {
     /// A browser that requests a page of the console.
     Browser,
     /// A program that calls the API.
@@ -60,7 +60,7 @@ pub enum ClientKind {
 
 /// The authenticated account of a request. Handlers read it from the request's extensions.
 #[derive(Clone, Debug)]
-pub struct AuthenticatedAccount {
+pub(crate) struct AuthenticatedAccount {
     pub account: AccountConfig,
     pub credential: Credential,
     /// The value of [`CSRF_FIELD`].
@@ -69,7 +69,7 @@ pub struct AuthenticatedAccount {
 
 /// How a request was authenticated.
 #[derive(Clone, Copy, Debug)]
-pub enum Credential {
+pub(crate) enum Credential {
     Token,
     Login(LoginCookie),
     /// A trusted proxy has named the user, who has no `[[account]]`.
@@ -78,7 +78,7 @@ pub enum Credential {
 
 /// The content of [`LOGIN_COOKIE`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct LoginCookie {
+pub(crate) struct LoginCookie {
     /// The account's logout count at the time of this login. A later logout invalidates the login.
     pub logouts: u64,
     /// Whether the cookie has the attribute `Secure`. `None` if an earlier release has set it.
@@ -91,7 +91,7 @@ impl SignableClaim for LoginCookie {
 
 impl WebState {
     /// Runs the handler of a request that `access` permits.
-    pub async fn admit(&self, access: AccessRule, request: Request, next: Next) -> Result<Response> {
+    pub(crate) async fn admit(&self, access: AccessRule, request: Request, next: Next) -> Result<Response> {
         let (mut parts, body) = request.into_parts();
         let connection = connection(&parts);
         let caller = self.authenticate(&parts.headers);
@@ -122,7 +122,7 @@ impl WebState {
     }
 
     /// Authenticates a request by its bearer token, or else by its login cookie, or else by single sign-on.
-    pub fn authenticate(&self, headers: &HeaderMap) -> Result<AuthenticatedAccount> {
+    pub(crate) fn authenticate(&self, headers: &HeaderMap) -> Result<AuthenticatedAccount> {
         let config = self.config();
         let refusal = |text| RequestFailure::new(ErrorCode::Unauthenticated, text);
         let caller = |account: &AccountConfig, credential, csrf_token| AuthenticatedAccount {
@@ -155,7 +155,7 @@ impl WebState {
     }
 
     /// Returns an error that names `action` if the caller's role is below `role`.
-    pub fn require(&self, caller: &AuthenticatedAccount, role: Role, action: &str) -> Result<()> {
+    pub(crate) fn require(&self, caller: &AuthenticatedAccount, role: Role, action: &str) -> Result<()> {
         let AccountConfig { name, role: own, .. } = &caller.account;
         if *own >= role {
             return Ok(());
@@ -205,12 +205,12 @@ impl WebState {
 }
 
 /// Returns the connection on which a request arrived.
-pub fn connection(parts: &Parts) -> Connection {
+pub(crate) fn connection(parts: &Parts) -> Connection {
     parts.extensions.get::<Connection>().expect("the server adds it to every request").clone()
 }
 
 /// Returns the value of the cookie `name`.
-pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     // Another application on this host may have set a cookie that is not ASCII.
     let pairs =
         headers.get_all(COOKIE).iter().flat_map(|header| header.as_bytes().split(|byte| *byte == b';'));
@@ -218,7 +218,7 @@ pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 }
 
 /// Decodes a URL-encoded query or form.
-pub fn fields(encoded: &[u8]) -> Vec<(String, String)> {
+pub(crate) fn fields(encoded: &[u8]) -> Vec<(String, String)> {
     serde_urlencoded::from_bytes(encoded).unwrap_or_default()
 }
 

@@ -54,7 +54,7 @@ type ApiRouter = OpenApiRouter<Arc<WebState>>;
 )]
 struct OpenApiDocument;
 
-pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
+pub(crate) fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
     let routes = [
         cluster::routes(),
         lists::routes(),

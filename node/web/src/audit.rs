@@ -16,7 +16,7 @@ const LOG_TARGET: &str = "holdfast::web::audit";
 /// The audit record of one request. It is never truncated, because padding could otherwise hide which
 /// subscriber it concerns. Handlers read it from the request's extensions.
 #[derive(Clone, Debug)]
-pub struct AuditRecord {
+pub(crate) struct AuditRecord {
     pub operator: String,
     pub client: IpAddr,
     pub scheme: Scheme,
@@ -27,7 +27,7 @@ pub struct AuditRecord {
 }
 
 impl AuditRecord {
-    pub fn of(operator: &str, parts: &Parts, body: &[u8]) -> Self {
+    pub(crate) fn of(operator: &str, parts: &Parts, body: &[u8]) -> Self {
         let json = serde_json::from_slice::<serde_json::Value>(body).ok();
         let mut fields = access_control::fields(parts.uri.query().unwrap_or_default().as_bytes());
         fields.extend(access_control::fields(if json.is_none() { body } else { &[] }));
@@ -43,18 +43,18 @@ impl AuditRecord {
         }
     }
 
-    pub fn accepted(&self) {
+    pub(crate) fn accepted(&self) {
         let [operator, request, parameters] = self.texts();
         tracing::info!(target: LOG_TARGET, operator, client = %self.client, request, parameters, scheme = self.scheme.name(), "an operator sent a request over HTTP");
     }
 
-    pub fn refused(&self, reason: &str) {
+    pub(crate) fn refused(&self, reason: &str) {
         let ([operator, request, parameters], reason) = (self.texts(), printable(reason));
         tracing::warn!(target: LOG_TARGET, operator, client = %self.client, request, parameters, reason, scheme = self.scheme.name(), "an operator was refused a request");
     }
 
     /// Logs the user names in an answer, because the request may have had only an address, a number or an ID.
-    pub fn accessed(&self, answer: &(impl ShowsSubscribers + ?Sized)) {
+    pub(crate) fn accessed(&self, answer: &(impl ShowsSubscribers + ?Sized)) {
         let [operator, request, _] = self.texts();
         for subscribers in answer.audit_lines() {
             tracing::info!(target: LOG_TARGET, operator, client = %self.client, request, subscribers, "an operator accessed subscribers");
@@ -62,7 +62,7 @@ impl AuditRecord {
     }
 
     /// Logs a user name from a request in one spelling: unescaped, in lower case and with its realm.
-    pub fn accessed_user(&self, config: &Config, user: &str) {
+    pub(crate) fn accessed_user(&self, config: &Config, user: &str) {
         let name = names::folded(&names::bytes(user));
         let full = names::with_realm(&name, config.login.default_realm.as_deref());
         self.accessed(&names::text(&full.unwrap_or(name)));
@@ -73,6 +73,6 @@ impl AuditRecord {
     }
 }
 
-pub fn logged_in(operator: &str, Connection { client, scheme, .. }: &Connection) {
+pub(crate) fn logged_in(operator: &str, Connection { client, scheme, .. }: &Connection) {
     tracing::info!(target: LOG_TARGET, operator = printable(operator), %client, scheme = scheme.name(), "an operator logged in to the console");
 }

@@ -9,9 +9,9 @@ mod layout;
 mod line;
 mod login;
 mod overview;
-pub mod problems;
+pub(crate) mod problems;
 mod search;
-pub mod timeline;
+pub(crate) mod timeline;
 mod widgets;
 
 use std::sync::Arc;
@@ -41,7 +41,7 @@ const ASSETS: [(&str, &str, &str); 3] = [
     ("/assets/icon.svg", "image/svg+xml", include_str!("console/icon.svg")),
 ];
 
-pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
+pub(crate) fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
     let guarded = |role, is_logged, route: MethodRouter<Arc<WebState>>| {
         let (web, access) = (web.clone(), AccessRule { role, is_logged, client: ClientKind::Browser });
         route.layer(middleware::from_fn(move |request, next| admit(web.clone(), access, request, next)))

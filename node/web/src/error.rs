@@ -10,26 +10,26 @@ use axum::response::{IntoResponse, Response};
 use holdfast_management::api::{ApiError, ErrorCode};
 use serde::de::DeserializeOwned;
 
-pub type Result<T> = std::result::Result<T, RequestFailure>;
+pub(crate) type Result<T> = std::result::Result<T, RequestFailure>;
 
 /// Why a request has failed.
 #[derive(Clone, Debug)]
-pub struct RequestFailure {
+pub(crate) struct RequestFailure {
     pub error: ApiError,
     retry_after: Option<Duration>,
 }
 
 impl RequestFailure {
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         ApiError::new(code, message).into()
     }
 
-    pub fn bad_request(message: impl Into<String>) -> Self {
+    pub(crate) fn bad_request(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::BadRequest, message)
     }
 
     /// Creates a 429 error. `what` names the limit that was reached.
-    pub fn rate_limited(what: &str, wait: Duration) -> Self {
+    pub(crate) fn rate_limited(what: &str, wait: Duration) -> Self {
         let wait = Duration::from_secs(wait.as_secs() + 1);
         Self {
             retry_after: Some(wait),
@@ -38,7 +38,7 @@ impl RequestFailure {
     }
 
     /// Builds a response with this error's status and headers.
-    pub fn with_body(&self, body: impl IntoResponse) -> Response {
+    pub(crate) fn with_body(&self, body: impl IntoResponse) -> Response {
         let status = match self.error.code {
             ErrorCode::BadRequest => StatusCode::BAD_REQUEST,
             ErrorCode::Unauthenticated => StatusCode::UNAUTHORIZED,
@@ -81,19 +81,19 @@ impl IntoResponse for RequestFailure {
 
 /// The parameters in the query string.
 #[derive(Debug)]
-pub struct Query<T>(pub T);
+pub(crate) struct Query<T>(pub T);
 
 /// The parameters in the path.
 #[derive(Debug)]
-pub struct Path<T>(pub T);
+pub(crate) struct Path<T>(pub T);
 
 /// A JSON body.
 #[derive(Debug)]
-pub struct Body<T>(pub T);
+pub(crate) struct Body<T>(pub T);
 
 /// The fields of a form.
 #[derive(Debug)]
-pub struct Form<T>(pub T);
+pub(crate) struct Form<T>(pub T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
     type Rejection = RequestFailure;

@@ -16,8 +16,9 @@ use holdfast_telemetry::names;
 use maud::{Markup, PreEscaped, html};
 
 use self::axis::{TimeAxis, round_up};
-pub use self::event_marks::Severity;
-pub use self::totals::{sessions, sessions_and_traffic};
+pub(crate) use self::event_marks::Severity;
+pub(crate) use self::totals::sessions;
+pub(crate) use self::totals::sessions_and_traffic;
 
 /// Heights in pixels: a panel's title, its plot, a row of marks, and the time axis.
 const TITLE: u32 = 30;
@@ -47,14 +48,14 @@ struct Colour(&'static str, &'static str);
 
 /// Marks a login or a disconnect on the time axis.
 #[derive(Clone, Debug)]
-pub struct SessionEventMarker {
+pub(crate) struct SessionEventMarker {
     pub at_unix_s: u64,
     pub is_login: bool,
     pub text: String,
 }
 
 /// The two rows of marks below a graph: a line's logins and disconnects, and the events of the timeline.
-pub type Marks<'a> = (&'a [SessionEventMarker], &'a [TimelineEvent]);
+pub(crate) type Marks<'a> = (&'a [SessionEventMarker], &'a [TimelineEvent]);
 
 /// One value per column; `None` where nothing was measured.
 type ColumnValues = Vec<Option<f64>>;
@@ -70,7 +71,12 @@ struct GraphPanel {
 
 /// Draws the graph of a line or a LAC as inline SVG. It covers the last `seconds`, or the part of them that
 /// was measured.
-pub fn quality(report: &SeriesReport, clock: LocalTimeFormatter, seconds: u64, marks: Marks<'_>) -> Markup {
+pub(crate) fn quality(
+    report: &SeriesReport,
+    clock: LocalTimeFormatter,
+    seconds: u64,
+    marks: Marks<'_>,
+) -> Markup {
     let times =
         report.bins.iter().map(|bin| bin.from_unix_s).chain(marks.0.iter().map(|mark| mark.at_unix_s));
     let timeline = TimeAxis::new(clock, seconds, report.bin_seconds, times);
@@ -89,7 +95,7 @@ pub fn quality(report: &SeriesReport, clock: LocalTimeFormatter, seconds: u64, m
 }
 
 /// Draws the graph of a line or a LAC as a standalone SVG document.
-pub fn image(
+pub(crate) fn image(
     report: &SeriesReport,
     clock: LocalTimeFormatter,
     seconds: u64,

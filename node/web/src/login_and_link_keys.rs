@@ -34,13 +34,13 @@ const VERSION: u32 = 1;
 const SHARE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Something that can be signed. A signature for one purpose is invalid for any other.
-pub trait SignableClaim: Serialize + DeserializeOwned {
+pub(crate) trait SignableClaim: Serialize + DeserializeOwned {
     const PURPOSE: &str;
 }
 
 /// The signing keys of all members, and the logout count of each account.
 #[derive(Debug)]
-pub struct Keyring {
+pub(crate) struct Keyring {
     common: RuntimeHandles,
     keys: Mutex<KeyringContents>,
     changed: Notify,
@@ -60,7 +60,7 @@ type SignedPayload<T> = (u64, String, u64, T);
 
 impl Keyring {
     /// Loads or creates this node's key. Must be called inside a tokio runtime.
-    pub fn start(common: RuntimeHandles) -> Arc<Self> {
+    pub(crate) fn start(common: RuntimeHandles) -> Arc<Self> {
         let node = common.config.load().node.clone();
         let stored = load(&node.data_dir.join(FILE));
         let mut keys = KeyringContents { version: VERSION, ..stored.clone() };
@@ -76,13 +76,18 @@ impl Keyring {
 
     /// Signs a claim for use in a URL or a cookie. The signature becomes invalid when the account's password
     /// or token changes, and when the account expires.
-    pub fn sign<T: SignableClaim>(&self, account: &AccountConfig, expires_unix_s: u64, claim: &T) -> String {
+    pub(crate) fn sign<T: SignableClaim>(
+        &self,
+        account: &AccountConfig,
+        expires_unix_s: u64,
+        claim: &T,
+    ) -> String {
         let signer = self.common.config.load().node.id.get();
         self.keys.lock().sign(signer, account, expires_unix_s, claim)
     }
 
     /// Returns the account and the claim in `text`, if a member has signed it and it has not expired.
-    pub fn verify<'c, T: SignableClaim>(
+    pub(crate) fn verify<'c, T: SignableClaim>(
         &self,
         config: &'c Config,
         text: &str,
@@ -90,13 +95,13 @@ impl Keyring {
         self.keys.lock().verify(config, super::now_unix_s(), text)
     }
 
-    pub fn logouts(&self, account: &str) -> u64 {
+    pub(crate) fn logouts(&self, account: &str) -> u64 {
         self.keys.lock().logouts.get(account).copied().unwrap_or(0)
     }
 
     /// Ends all logins of an account, on all members. `login` is the logout count in the caller's login
     /// cookie.
-    pub fn log_out(&self, account: &str, login: u64) {
+    pub(crate) fn log_out(&self, account: &str, login: u64) {
         self.keys.lock().note_logouts(account, login + 1);
         self.changed.notify_one();
     }

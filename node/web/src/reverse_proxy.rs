@@ -17,17 +17,17 @@ use crate::server::Connection;
 const FOR_HEADER: &str = "x-forwarded-for";
 const PROTO_HEADER: &str = "x-forwarded-proto";
 /// The header with `[web] sso_secret`. Later code sees it only if it came from a trusted proxy.
-pub const SECRET_HEADER: &str = "x-holdfast-proxy-secret";
+pub(crate) const SECRET_HEADER: &str = "x-holdfast-proxy-secret";
 
 /// The URL scheme that a client has used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scheme {
+pub(crate) enum Scheme {
     Http,
     Https,
 }
 
 impl Scheme {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Http => "http",
             Self::Https => "https",
@@ -36,7 +36,7 @@ impl Scheme {
 }
 
 /// Corrects the [`Connection`] of a request. It runs before access control.
-pub async fn apply_headers(State(web): State<Arc<WebState>>, request: Request) -> Request {
+pub(crate) async fn apply_headers(State(web): State<Arc<WebState>>, request: Request) -> Request {
     let ((mut parts, body), config) = (request.into_parts(), web.config());
     let trusted = config.web.as_ref().map_or(&[][..], |web| &web.trusted_proxies);
     let connection = parts.extensions.get_mut::<Connection>().expect("the server adds it to every request");

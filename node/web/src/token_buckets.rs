@@ -17,13 +17,13 @@ type BucketSet = [(u64, TokenBucket); BUCKETS_PER_SET];
 
 /// One event per `interval` on average, and `burst` at once.
 #[derive(Clone, Copy, Debug)]
-pub struct Rate {
+pub(crate) struct Rate {
     pub interval: Duration,
     pub burst: u32,
 }
 
 /// A token bucket for each key, stored as the time at which it is full again.
-pub struct Throttle {
+pub(crate) struct Throttle {
     seed: u128,
     buckets: Mutex<Vec<BucketSet>>,
 }
@@ -35,23 +35,23 @@ impl Default for Throttle {
 }
 
 impl Throttle {
-    pub fn new(seed: u128) -> Self {
+    pub(crate) fn new(seed: u128) -> Self {
         let buckets = Mutex::new(vec![BucketSet::default(); SETS]);
         Self { seed, buckets }
     }
 
     /// Whether all of the key's tokens are available.
-    pub fn is_full(&self, now: Duration, key: impl Hash) -> bool {
+    pub(crate) fn is_full(&self, now: Duration, key: impl Hash) -> bool {
         self.with_bucket(Some(now), key, |bucket| bucket.is_full(now))
     }
 
     /// Takes a token, or returns the time until one is available.
-    pub fn take(&self, now: Duration, key: impl Hash, rate: Rate) -> Result<(), Duration> {
+    pub(crate) fn take(&self, now: Duration, key: impl Hash, rate: Rate) -> Result<(), Duration> {
         self.with_bucket(Some(now), key, |bucket| bucket.take(now, rate.burst, rate.interval))
     }
 
     /// Puts a token back into the bucket.
-    pub fn refund(&self, key: impl Hash, rate: Rate) {
+    pub(crate) fn refund(&self, key: impl Hash, rate: Rate) {
         self.with_bucket(None, key, |bucket| bucket.refund(rate.interval));
     }
 

@@ -11,44 +11,44 @@ use holdfast_ppp::{
     Transition, Verdict,
 };
 
-pub const LCP: u16 = 0xc021;
-pub const PAP: u16 = 0xc023;
-pub const CHAP: u16 = 0xc223;
-pub const IPCP: u16 = 0x8021;
-pub const IPV6CP: u16 = 0x8057;
+pub(crate) const LCP: u16 = 0xc021;
+pub(crate) const PAP: u16 = 0xc023;
+pub(crate) const CHAP: u16 = 0xc223;
+pub(crate) const IPCP: u16 = 0x8021;
+pub(crate) const IPV6CP: u16 = 0x8057;
 
-pub const REQUEST: u8 = 1;
-pub const ACK: u8 = 2;
-pub const NAK: u8 = 3;
-pub const REJECT: u8 = 4;
-pub const TERMINATE: u8 = 5;
-pub const TERMINATE_ACK: u8 = 6;
-pub const CODE_REJECT: u8 = 7;
-pub const PROTOCOL_REJECT: u8 = 8;
-pub const ECHO: u8 = 9;
-pub const ECHO_REPLY: u8 = 10;
+pub(crate) const REQUEST: u8 = 1;
+pub(crate) const ACK: u8 = 2;
+pub(crate) const NAK: u8 = 3;
+pub(crate) const REJECT: u8 = 4;
+pub(crate) const TERMINATE: u8 = 5;
+pub(crate) const TERMINATE_ACK: u8 = 6;
+pub(crate) const CODE_REJECT: u8 = 7;
+pub(crate) const PROTOCOL_REJECT: u8 = 8;
+pub(crate) const ECHO: u8 = 9;
+pub(crate) const ECHO_REPLY: u8 = 10;
 
-pub const LOCAL: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
-pub const PEER: Ipv4Addr = Ipv4Addr::new(100, 64, 3, 7);
-pub const DNS: Ipv4Addr = Ipv4Addr::new(9, 9, 9, 9);
+pub(crate) const LOCAL: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
+pub(crate) const PEER: Ipv4Addr = Ipv4Addr::new(100, 64, 3, 7);
+pub(crate) const DNS: Ipv4Addr = Ipv4Addr::new(9, 9, 9, 9);
 
 /// The peer's magic number, which is also part of `PEER_OPTIONS`.
-pub const PEER_MAGIC: u32 = 0x1122_3344;
-pub const PEER_OPTIONS: [u8; 10] = [1, 4, 0x05, 0xd4, 5, 6, 0x11, 0x22, 0x33, 0x44];
+pub(crate) const PEER_MAGIC: u32 = 0x1122_3344;
+pub(crate) const PEER_OPTIONS: [u8; 10] = [1, 4, 0x05, 0xd4, 5, 6, 0x11, 0x22, 0x33, 0x44];
 
 /// IPCP options that request the assigned address.
-pub const GOOD_IPCP: [u8; 6] = [3, 6, 100, 64, 3, 7];
+pub(crate) const GOOD_IPCP: [u8; 6] = [3, 6, 100, 64, 3, 7];
 
 /// The local interface identifier, followed by the one suggested to the peer.
-pub const LOCAL_ID: [u8; 8] = [0x10, 0, 0, 0, 0, 0, 0, 1];
-pub const PEER_ID: [u8; 8] = [0x20, 0, 0, 0, 0, 0, 0, 2];
+pub(crate) const LOCAL_ID: [u8; 8] = [0x10, 0, 0, 0, 0, 0, 0, 1];
+pub(crate) const PEER_ID: [u8; 8] = [0x20, 0, 0, 0, 0, 0, 0, 2];
 
 /// IPV6CP options of a peer with an identifier of its own.
-pub const GOOD_IPV6CP: [u8; 10] = [1, 10, 0x30, 0, 0, 0, 0, 0, 0, 3];
+pub(crate) const GOOD_IPV6CP: [u8; 10] = [1, 10, 0x30, 0, 0, 0, 0, 0, 0, 3];
 
 /// An output of the link, with frames parsed into packets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LinkOutput {
+pub(crate) enum LinkOutput {
     Packet(u16, u8, u8, Vec<u8>),
     Authenticate(u32, AuthRequest),
     Open(u32, OpenLink),
@@ -58,49 +58,49 @@ pub enum LinkOutput {
     Finished(Cause),
 }
 
-pub fn packet(protocol: u16, code: u8, id: u8, data: &[u8]) -> LinkOutput {
+pub(crate) fn packet(protocol: u16, code: u8, id: u8, data: &[u8]) -> LinkOutput {
     LinkOutput::Packet(protocol, code, id, data.to_vec())
 }
 
-pub const fn seconds(n: u64) -> Duration {
+pub(crate) const fn seconds(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
 /// Returns a configuration without authentication, for tests of the other phases.
-pub fn config_without_auth() -> LinkConfig {
+pub(crate) fn config_without_auth() -> LinkConfig {
     LinkConfig { auth: Vec::new(), ..LinkConfig::default() }
 }
 
-pub fn ipcp_config() -> IpcpConfig {
+pub(crate) fn ipcp_config() -> IpcpConfig {
     IpcpConfig { local: LOCAL, peer: PEER, dns: [Some(DNS), None] }
 }
 
-pub fn ipv6cp_config() -> Ipv6cpConfig {
+pub(crate) fn ipv6cp_config() -> Ipv6cpConfig {
     Ipv6cpConfig { local: LOCAL_ID, peer: PEER_ID, fixed: false }
 }
 
-pub fn accept() -> Verdict {
+pub(crate) fn accept() -> Verdict {
     accept_with(Some(ipcp_config()), None)
 }
 
 /// Returns an acceptance that allows both IPCP and IPV6CP.
-pub fn accept_dual_stack() -> Verdict {
+pub(crate) fn accept_dual_stack() -> Verdict {
     accept_with(Some(ipcp_config()), Some(ipv6cp_config()))
 }
 
-pub fn accept_with(ipcp: Option<IpcpConfig>, ipv6cp: Option<Ipv6cpConfig>) -> Verdict {
+pub(crate) fn accept_with(ipcp: Option<IpcpConfig>, ipv6cp: Option<Ipv6cpConfig>) -> Verdict {
     Verdict::Accept { ipcp, ipv6cp, message: Vec::new(), ms_chap_success: None }
 }
 
-pub fn reject(message: &[u8]) -> Verdict {
+pub(crate) fn reject(message: &[u8]) -> Verdict {
     Verdict::Reject { message: message.to_vec(), ms_chap_error: None }
 }
 
-pub fn encode(protocol: u16, code: u8, id: u8, data: &[u8]) -> Vec<u8> {
+pub(crate) fn encode(protocol: u16, code: u8, id: u8, data: &[u8]) -> Vec<u8> {
     frame::encode(protocol, &Packet { code, id, data }.encode())
 }
 
-pub struct LinkFixture {
+pub(crate) struct LinkFixture {
     pub link: Link,
     pub now: Duration,
     pub counts: Vec<Counter>,
@@ -108,23 +108,23 @@ pub struct LinkFixture {
 
 impl LinkFixture {
     /// Starts a link, and returns it with its first outputs.
-    pub fn start(config: LinkConfig) -> (Self, Vec<LinkOutput>) {
+    pub(crate) fn start(config: LinkConfig) -> (Self, Vec<LinkOutput>) {
         Self::start_with(config, None)
     }
 
-    pub fn start_with(config: LinkConfig, proxy: Option<&Proxy>) -> (Self, Vec<LinkOutput>) {
+    pub(crate) fn start_with(config: LinkConfig, proxy: Option<&Proxy>) -> (Self, Vec<LinkOutput>) {
         let link = Link::start(Duration::ZERO, Arc::new(config), proxy, 1);
         let mut bench = Self { link, now: Duration::ZERO, counts: Vec::new() };
         let output = bench.drain();
         (bench, output)
     }
 
-    pub fn resume(config: LinkConfig, row: &OpenLink, now: Duration, seed: u64) -> Self {
+    pub(crate) fn resume(config: LinkConfig, row: &OpenLink, now: Duration, seed: u64) -> Self {
         let link = Link::resume(now, Arc::new(config), row, seed);
         Self { link, now, counts: Vec::new() }
     }
 
-    pub fn drain(&mut self) -> Vec<LinkOutput> {
+    pub(crate) fn drain(&mut self) -> Vec<LinkOutput> {
         let mut outputs = Vec::new();
         while let Some(output) = self.link.poll_output() {
             outputs.push(match output {
@@ -154,32 +154,32 @@ impl LinkFixture {
         outputs
     }
 
-    pub fn input_raw(&mut self, octets: &[u8]) -> Vec<LinkOutput> {
+    pub(crate) fn input_raw(&mut self, octets: &[u8]) -> Vec<LinkOutput> {
         self.link.handle_input(self.now, octets);
         self.drain()
     }
 
-    pub fn input(&mut self, protocol: u16, code: u8, id: u8, data: &[u8]) -> Vec<LinkOutput> {
+    pub(crate) fn input(&mut self, protocol: u16, code: u8, id: u8, data: &[u8]) -> Vec<LinkOutput> {
         self.input_raw(&encode(protocol, code, id, data))
     }
 
-    pub fn accept_commit(&mut self, serial: u32) -> Vec<LinkOutput> {
+    pub(crate) fn accept_commit(&mut self, serial: u32) -> Vec<LinkOutput> {
         self.link.commit_accepted(self.now, serial);
         self.drain()
     }
 
-    pub fn verdict(&mut self, serial: u32, verdict: Verdict) -> Vec<LinkOutput> {
+    pub(crate) fn verdict(&mut self, serial: u32, verdict: Verdict) -> Vec<LinkOutput> {
         self.link.verdict(self.now, serial, verdict);
         self.drain()
     }
 
-    pub fn close(&mut self, cause: Cause) -> Vec<LinkOutput> {
+    pub(crate) fn close(&mut self, cause: Cause) -> Vec<LinkOutput> {
         self.link.close(self.now, cause);
         self.drain()
     }
 
     /// Advances time to `until`, running each timer on the way.
-    pub fn run_until(&mut self, until: Duration) -> Vec<LinkOutput> {
+    pub(crate) fn run_until(&mut self, until: Duration) -> Vec<LinkOutput> {
         let mut output = Vec::new();
         while let Some(due) = self.link.poll_timeout().filter(|due| *due <= until) {
             self.now = self.now.max(due);
@@ -191,13 +191,13 @@ impl LinkFixture {
     }
 
     /// Advances time to the next timer and runs it.
-    pub fn next_timer(&mut self) -> Vec<LinkOutput> {
+    pub(crate) fn next_timer(&mut self) -> Vec<LinkOutput> {
         let due = self.link.poll_timeout().expect("a timer runs");
         self.run_until(due)
     }
 
     /// Opens LCP by acknowledging the link's request and sending the peer's request.
-    pub fn open_lcp(&mut self, output: &[LinkOutput]) -> Vec<LinkOutput> {
+    pub(crate) fn open_lcp(&mut self, output: &[LinkOutput]) -> Vec<LinkOutput> {
         let (id, options) = last_request(output, LCP);
         assert_eq!(self.input(LCP, ACK, id, &options), []);
         let mut output = self.input(LCP, REQUEST, 1, &PEER_OPTIONS);
@@ -207,7 +207,7 @@ impl LinkFixture {
 
     /// Returns a link without authentication in the network phase, and the identifier and options of its IPCP
     /// request.
-    pub fn in_network(config: LinkConfig) -> (Self, u8, Vec<u8>) {
+    pub(crate) fn in_network(config: LinkConfig) -> (Self, u8, Vec<u8>) {
         Self::in_network_with(config, accept())
     }
 
@@ -218,7 +218,7 @@ impl LinkFixture {
     }
 
     /// Returns a link without authentication in the network phase, and its outputs after `verdict`.
-    pub fn authorized(config: LinkConfig, verdict: Verdict) -> (Self, Vec<LinkOutput>) {
+    pub(crate) fn authorized(config: LinkConfig, verdict: Verdict) -> (Self, Vec<LinkOutput>) {
         let (mut bench, output) = Self::start(config);
         let output = bench.open_lcp(&output);
         let [LinkOutput::Authenticate(serial, _)] = &output[..] else { panic!("{output:?}") };
@@ -227,12 +227,12 @@ impl LinkFixture {
     }
 
     /// Returns an open link and its row: the state that the session table stores for it.
-    pub fn open(config: LinkConfig) -> (Self, OpenLink) {
+    pub(crate) fn open(config: LinkConfig) -> (Self, OpenLink) {
         Self::open_with(config, accept())
     }
 
     /// Returns a link and its row with only IPCP open, even if `verdict` allows IPV6CP too.
-    pub fn open_with(config: LinkConfig, verdict: Verdict) -> (Self, OpenLink) {
+    pub(crate) fn open_with(config: LinkConfig, verdict: Verdict) -> (Self, OpenLink) {
         let (mut bench, id, options) = Self::in_network_with(config, verdict);
         assert_eq!(bench.input(IPCP, ACK, id, &options), []);
         let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
@@ -244,7 +244,7 @@ impl LinkFixture {
 }
 
 /// Returns the identifier and options of the link's last Configure-Request for `protocol`.
-pub fn last_request(output: &[LinkOutput], protocol: u16) -> (u8, Vec<u8>) {
+pub(crate) fn last_request(output: &[LinkOutput], protocol: u16) -> (u8, Vec<u8>) {
     let request = output.iter().rev().find_map(|output| match output {
         LinkOutput::Packet(number, REQUEST, id, data) if *number == protocol => Some((*id, data.clone())),
         _ => None,
@@ -252,7 +252,7 @@ pub fn last_request(output: &[LinkOutput], protocol: u16) -> (u8, Vec<u8>) {
     request.unwrap_or_else(|| panic!("no request of {protocol:#06x} in {output:?}"))
 }
 
-pub fn expect_leave_commit(output: &[LinkOutput]) -> u32 {
+pub(crate) fn expect_leave_commit(output: &[LinkOutput]) -> u32 {
     match output {
         [LinkOutput::Leave(serial, _)] => *serial,
         other => panic!("expected only a Leave: {other:?}"),

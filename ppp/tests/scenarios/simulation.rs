@@ -19,7 +19,7 @@ const LINE_DELAY: Duration = Duration::from_millis(10);
 const RADIUS_DELAY: Duration = Duration::from_millis(50);
 
 /// Decides whether a frame is lost.
-pub type FrameLossFn = Box<dyn FnMut(&[u8]) -> bool>;
+pub(crate) type FrameLossFn = Box<dyn FnMut(&[u8]) -> bool>;
 
 enum ScheduledEvent {
     ToServer(Vec<u8>),
@@ -28,7 +28,7 @@ enum ScheduledEvent {
     Accepted(u32, Option<Box<OpenLink>>),
 }
 
-pub struct Simulation {
+pub(crate) struct Simulation {
     pub link: Link,
     pub client: Client,
     pub now: Duration,
@@ -52,7 +52,7 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    pub fn new(config: LinkConfig) -> Self {
+    pub(crate) fn new(config: LinkConfig) -> Self {
         let config = Arc::new(config);
         Self {
             link: Link::start(Duration::ZERO, config.clone(), None, 1),
@@ -80,7 +80,7 @@ impl Simulation {
     }
 
     /// Simulates a process restart or a failover. Pending commits and authentication results are lost.
-    pub fn restart_link(&mut self) {
+    pub(crate) fn restart_link(&mut self) {
         self.seeds += 1;
         self.events
             .retain(|_, event| matches!(event, ScheduledEvent::ToServer(_) | ScheduledEvent::ToClient(_)));
@@ -93,7 +93,7 @@ impl Simulation {
         self.exchange();
     }
 
-    pub fn run_for(&mut self, time: Duration) {
+    pub(crate) fn run_for(&mut self, time: Duration) {
         let until = self.now + time;
         self.exchange();
         loop {
@@ -211,7 +211,7 @@ impl Simulation {
     }
 
     /// Dials and waits until the client is up.
-    pub fn dial_in(&mut self) {
+    pub(crate) fn dial_in(&mut self) {
         self.client.dial(self.now);
         for _ in 0..30 {
             self.run_for(seconds(1));

@@ -15,7 +15,7 @@ use crate::iana::framing;
 use crate::ids::TunnelId;
 
 /// The receive window of a peer that announces none, in messages (RFC 2661 §4.4.3).
-pub const DEFAULT_RECEIVE_WINDOW: u16 = 4;
+pub(crate) const DEFAULT_RECEIVE_WINDOW: u16 = 4;
 
 /// Version 1, revision 0: the only defined value of the Protocol Version AVP.
 pub(super) const PROTOCOL_VERSION_1_0: [u8; 2] = [1, 0];

@@ -148,7 +148,7 @@ impl Control {
     }
 
     /// This side's Control Connection ID.
-    pub const fn local_id(&self, tunnel: TunnelId) -> u32 {
+    pub(crate) const fn local_id(&self, tunnel: TunnelId) -> u32 {
         (tunnel.get() as u32) << u16::BITS | self.id_suffix as u32
     }
 

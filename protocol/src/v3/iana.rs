@@ -10,28 +10,28 @@ pub const IP_PROTOCOL: u8 = 115;
 pub const ACK: u16 = 20;
 
 /// Cisco's enterprise number.
-pub const VENDOR_CISCO: u16 = 9;
+pub(crate) const VENDOR_CISCO: u16 = 9;
 
 /// Attribute types (RFC 3931 §5.4).
 #[allow(missing_docs)]
 pub mod attribute {
-    pub const CIRCUIT_ERRORS: u16 = 34;
+    pub(crate) const CIRCUIT_ERRORS: u16 = 34;
     pub const MESSAGE_DIGEST: u16 = 59;
-    pub const ROUTER_ID: u16 = 60;
+    pub(crate) const ROUTER_ID: u16 = 60;
     pub const ASSIGNED_CONNECTION_ID: u16 = 61;
-    pub const PSEUDOWIRE_CAPABILITIES: u16 = 62;
+    pub(crate) const PSEUDOWIRE_CAPABILITIES: u16 = 62;
     pub const LOCAL_SESSION_ID: u16 = 63;
-    pub const REMOTE_SESSION_ID: u16 = 64;
+    pub(crate) const REMOTE_SESSION_ID: u16 = 64;
     pub const ASSIGNED_COOKIE: u16 = 65;
     pub const REMOTE_END_ID: u16 = 66;
     pub const PSEUDOWIRE_TYPE: u16 = 68;
     pub const SUBLAYER: u16 = 69;
     pub const DATA_SEQUENCING: u16 = 70;
     pub const CIRCUIT_STATUS: u16 = 71;
-    pub const PREFERRED_LANGUAGE: u16 = 72;
-    pub const NONCE: u16 = 73;
+    pub(crate) const PREFERRED_LANGUAGE: u16 = 72;
+    pub(crate) const NONCE: u16 = 73;
     pub const TX_SPEED: u16 = 74;
-    pub const RX_SPEED: u16 = 75;
+    pub(crate) const RX_SPEED: u16 = 75;
 }
 
 /// Values of the Pseudowire Type AVP.
@@ -44,7 +44,7 @@ pub mod pseudowire_type {
     pub const PPP: u16 = 7;
     /// The pseudowire types that a connection advertises. Peer requests for these types are reported to the
     /// application.
-    pub const SUPPORTED: [u16; 3] = [PPP, ETHERNET, ETHERNET_VLAN];
+    pub(crate) const SUPPORTED: [u16; 3] = [PPP, ETHERNET, ETHERNET_VLAN];
 }
 
 /// Bits of the Circuit Status AVP (RFC 5641 §3).
@@ -56,7 +56,7 @@ pub mod circuit_status {
     /// The attachment circuit can neither receive nor send.
     pub const ATTACHMENT_FAULT: u16 = 0x04 | 0x08;
     /// The circuit carries no user frames for now.
-    pub const STANDBY: u16 = 0x40;
+    pub(crate) const STANDBY: u16 = 0x40;
 }
 
 /// Result codes of a CDN.

@@ -3,7 +3,7 @@
 
 #![allow(dead_code, reason = "each test binary uses a part of it")]
 
-pub mod scripted;
+pub(crate) mod scripted;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,32 +14,32 @@ use holdfast_protocol::{Connection, Dial, Event, SessionId, Settings, TunnelId};
 
 /// The xorshift64* random number generator, which is small and gives the same sequence on every machine.
 #[derive(Clone, Debug)]
-pub struct Random(u64);
+pub(crate) struct Random(u64);
 
 impl Random {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
-    pub fn next(&mut self) -> u64 {
+    pub(crate) fn next(&mut self) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
         self.0 ^= self.0 >> 27;
         self.0.wrapping_mul(0x2545_f491_4f6c_dd1d)
     }
 
-    pub fn below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
         (self.next() >> 33) % bound
     }
 
-    pub fn chance(&mut self, percent: u64) -> bool {
+    pub(crate) fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 }
 
 /// Loss, duplication and delay of the simulated network.
 #[derive(Clone, Copy, Debug)]
-pub struct NetworkConditions {
+pub(crate) struct NetworkConditions {
     /// Percent lost.
     pub loss: u64,
     /// Percent delivered twice.
@@ -48,17 +48,17 @@ pub struct NetworkConditions {
     pub delay_ms: (u64, u64),
 }
 
-pub const CLEAN: NetworkConditions = NetworkConditions { loss: 0, duplicates: 0, delay_ms: (5, 5) };
-pub const LOSSY: NetworkConditions = NetworkConditions { loss: 5, duplicates: 2, delay_ms: (1, 60) };
+pub(crate) const CLEAN: NetworkConditions = NetworkConditions { loss: 0, duplicates: 0, delay_ms: (5, 5) };
+pub(crate) const LOSSY: NetworkConditions = NetworkConditions { loss: 5, duplicates: 2, delay_ms: (1, 60) };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Side {
+pub(crate) enum Side {
     Lac,
     Lns,
 }
 
 impl Side {
-    pub fn other(self) -> Self {
+    pub(crate) fn other(self) -> Self {
         match self {
             Self::Lac => Self::Lns,
             Self::Lns => Self::Lac,
@@ -68,7 +68,7 @@ impl Side {
 
 /// A LAC and an LNS with one tunnel. A connection sends only after its progress (its sequence numbers) is
 /// committed with `accept`. That happens immediately here, except on the `withheld` side.
-pub struct ConnectionPair {
+pub(crate) struct ConnectionPair {
     pub now: Duration,
     pub lac: Connection,
     pub lns: Option<Connection>,
@@ -84,15 +84,15 @@ pub struct ConnectionPair {
     pub takes_calls: bool,
 }
 
-pub fn tunnel(id: u16) -> TunnelId {
+pub(crate) fn tunnel(id: u16) -> TunnelId {
     TunnelId::new(id).expect("not zero")
 }
 
-pub fn session(id: u16) -> SessionId {
+pub(crate) fn session(id: u16) -> SessionId {
     SessionId::new(id).expect("not zero")
 }
 
-pub fn dial(serial: u32) -> Dial {
+pub(crate) fn dial(serial: u32) -> Dial {
     Dial {
         icrq: Icrq {
             assigned_session_id: session(1),
@@ -110,12 +110,12 @@ pub fn dial(serial: u32) -> Dial {
 }
 
 /// Returns the session ID that the LNS of a [`ConnectionPair`] assigns to the peer's call.
-pub fn lns_session_id(peer: SessionId) -> SessionId {
+pub(crate) fn lns_session_id(peer: SessionId) -> SessionId {
     session(peer.get() + 1000)
 }
 
 impl ConnectionPair {
-    pub fn new(lac: Settings, lns: Settings, path: NetworkConditions, seed: u64) -> Self {
+    pub(crate) fn new(lac: Settings, lns: Settings, path: NetworkConditions, seed: u64) -> Self {
         let now = Duration::from_secs(100);
         Self {
             now,
@@ -132,12 +132,12 @@ impl ConnectionPair {
         }
     }
 
-    pub fn lns(&mut self) -> &mut Connection {
+    pub(crate) fn lns(&mut self) -> &mut Connection {
         self.lns.as_mut().expect("the SCCRQ has arrived")
     }
 
     /// Processes all datagrams and timeouts up to `end`.
-    pub fn run_until(&mut self, end: Duration) {
+    pub(crate) fn run_until(&mut self, end: Duration) {
         self.settle();
         while let Some(next) = self.next_time().filter(|next| *next <= end) {
             self.now = self.now.max(next);
@@ -156,7 +156,7 @@ impl ConnectionPair {
         self.now = self.now.max(end);
     }
 
-    pub fn run_for(&mut self, span: Duration) {
+    pub(crate) fn run_for(&mut self, span: Duration) {
         self.run_until(self.now + span);
     }
 
@@ -176,7 +176,7 @@ impl ConnectionPair {
     }
 
     /// Drains the events of both sides, commits their progress and sends the released datagrams.
-    pub fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         self.settle_side(Side::Lac);
         self.settle_side(Side::Lns);
     }
@@ -220,13 +220,13 @@ impl ConnectionPair {
         }
     }
 
-    pub fn count(&self, wanted: impl Fn(&Event) -> bool) -> usize {
+    pub(crate) fn count(&self, wanted: impl Fn(&Event) -> bool) -> usize {
         self.events.iter().filter(|(_, _, event)| wanted(event)).count()
     }
 }
 
 /// Creates the LNS side of the connection, if the datagram is an acceptable SCCRQ.
-pub fn respond(settings: &Settings, now: Duration, octets: &[u8]) -> Option<Connection> {
+pub(crate) fn respond(settings: &Settings, now: Duration, octets: &[u8]) -> Option<Connection> {
     let Ok(Packet::Control(packet)) = header::decode(octets) else {
         return None;
     };
@@ -234,7 +234,7 @@ pub fn respond(settings: &Settings, now: Duration, octets: &[u8]) -> Option<Conn
     Connection::respond(settings.clone(), now, tunnel(0x2002), &sccrq).ok()
 }
 
-pub fn decode_sccrq(body: &[u8]) -> Option<Sccrq> {
+pub(crate) fn decode_sccrq(body: &[u8]) -> Option<Sccrq> {
     match Message::decode(body, &Default::default()) {
         Ok(Message::Sccrq(sccrq)) => Some(sccrq),
         _ => None,

@@ -12,13 +12,13 @@ use super::{dial, session, tunnel};
 
 /// A message that the connection sent: its header and, unless it was a ZLB, its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SentMessage {
+pub(crate) struct SentMessage {
     pub header: ControlHeader,
     pub message: Option<Message>,
 }
 
 /// The peer and the connection under test.
-pub struct ScriptedPeer {
+pub(crate) struct ScriptedPeer {
     pub now: Duration,
     pub connection: Connection,
     /// The peer's next Ns.
@@ -27,19 +27,19 @@ pub struct ScriptedPeer {
     pub nr: u16,
 }
 
-pub fn secret() -> Secret {
+pub(crate) fn secret() -> Secret {
     Secret::new("tunnel-secret")
 }
 
-pub fn settings_without_secret() -> Settings {
+pub(crate) fn settings_without_secret() -> Settings {
     Settings { setup_timeout: Duration::from_secs(60), ..Settings::default() }
 }
 
-pub fn settings_with_challenge() -> Settings {
+pub(crate) fn settings_with_challenge() -> Settings {
     Settings { secret: Some(secret()), challenge: Some([0x5a; 16]), ..settings_without_secret() }
 }
 
-pub fn sccrq() -> Sccrq {
+pub(crate) fn sccrq() -> Sccrq {
     Sccrq {
         framing: 3,
         bearer: None,
@@ -53,20 +53,20 @@ pub fn sccrq() -> Sccrq {
     }
 }
 
-pub fn icrq(id: u16) -> Message {
+pub(crate) fn icrq(id: u16) -> Message {
     Message::Icrq(Icrq { assigned_session_id: session(id), ..dial(1).icrq })
 }
 
-pub fn iccn() -> Message {
+pub(crate) fn iccn() -> Message {
     Message::Iccn(Box::new(Iccn { tx_speed: 1000, framing_type: 1, ..Iccn::default() }))
 }
 
-pub fn cdn(assigned: Option<u16>) -> Message {
+pub(crate) fn cdn(assigned: Option<u16>) -> Message {
     Message::Cdn(Cdn { assigned_session_id: assigned.map(session), ..Cdn::new(ResultCode::new(3)) })
 }
 
 /// Encodes a message body from a message type and AVPs, given as (M bit, vendor, attribute, value).
-pub fn body(message_type: u16, avps: &[(bool, u16, u16, &[u8])]) -> Vec<u8> {
+pub(crate) fn body(message_type: u16, avps: &[(bool, u16, u16, &[u8])]) -> Vec<u8> {
     let message_type = message_type.to_be_bytes();
     let mut out = Vec::new();
     let first = (true, 0, 0, &message_type[..]);
@@ -78,25 +78,25 @@ pub fn body(message_type: u16, avps: &[(bool, u16, u16, &[u8])]) -> Vec<u8> {
 
 impl ScriptedPeer {
     /// An LNS that has answered `sccrq`.
-    pub fn lns(settings: Settings, sccrq: &Sccrq) -> Result<Self, Refusal> {
+    pub(crate) fn lns(settings: Settings, sccrq: &Sccrq) -> Result<Self, Refusal> {
         let now = Duration::from_secs(1000);
         let connection = Connection::respond(settings, now, tunnel(0x2002), sccrq)?;
         Ok(Self { now, connection, ns: 1, nr: 0 })
     }
 
     /// A LAC that has sent its SCCRQ.
-    pub fn lac(settings: Settings) -> Self {
+    pub(crate) fn lac(settings: Settings) -> Self {
         let now = Duration::from_secs(1000);
         let connection = Connection::initiate(settings, now, tunnel(0x1001));
         Self { now, connection, ns: 0, nr: 0 }
     }
 
     /// An LNS with an open tunnel and no authentication.
-    pub fn open() -> Self {
+    pub(crate) fn open() -> Self {
         Self::open_with(settings_without_secret())
     }
 
-    pub fn open_with(settings: Settings) -> Self {
+    pub(crate) fn open_with(settings: Settings) -> Self {
         let mut lns = Self::lns(settings, &sccrq()).expect("acceptable");
         lns.drain();
         lns.send(None, &Message::Scccn(Scccn { response: None }));
@@ -106,7 +106,7 @@ impl ScriptedPeer {
 
     /// An LNS with one call, with local ID 0x4004 and peer ID 0x3003. If `connected` is set, the ICCN has
     /// arrived.
-    pub fn with_call(connected: bool) -> Self {
+    pub(crate) fn with_call(connected: bool) -> Self {
         let mut lns = Self::open();
         lns.request_call(0x3003, 0x4004);
         if connected {
@@ -117,7 +117,7 @@ impl ScriptedPeer {
     }
 
     /// Sends an ICRQ and makes the connection accept the call.
-    pub fn request_call(&mut self, peer: u16, local: u16) -> Vec<SentMessage> {
+    pub(crate) fn request_call(&mut self, peer: u16, local: u16) -> Vec<SentMessage> {
         self.send(None, &icrq(peer));
         self.events();
         self.connection.accept_call(self.now, session(peer), session(local)).expect("offered");
@@ -125,7 +125,7 @@ impl ScriptedPeer {
     }
 
     /// A LAC with an open tunnel.
-    pub fn open_lac() -> Self {
+    pub(crate) fn open_lac() -> Self {
         let mut lac = Self::lac(settings_without_secret());
         lac.drain();
         lac.send(None, &Message::Sccrp(sccrp()));
@@ -133,19 +133,19 @@ impl ScriptedPeer {
         lac
     }
 
-    pub fn send(&mut self, session: Option<u16>, message: &Message) -> Vec<SentMessage> {
+    pub(crate) fn send(&mut self, session: Option<u16>, message: &Message) -> Vec<SentMessage> {
         let encoded = message.encode(ControlHeader { tunnel: None, session: None, ns: 0, nr: 0 }, None);
         self.send_body(session, &encoded[header::CONTROL_HEADER_LEN..])
     }
 
     /// Sends `body` with the next Ns, acknowledging all received messages. Returns the replies.
-    pub fn send_body(&mut self, session: Option<u16>, body: &[u8]) -> Vec<SentMessage> {
+    pub(crate) fn send_body(&mut self, session: Option<u16>, body: &[u8]) -> Vec<SentMessage> {
         let ns = self.ns;
         self.ns = self.ns.wrapping_add(1);
         self.send_with_ns(ns, session, body)
     }
 
-    pub fn send_with_ns(&mut self, ns: u16, session: Option<u16>, body: &[u8]) -> Vec<SentMessage> {
+    pub(crate) fn send_with_ns(&mut self, ns: u16, session: Option<u16>, body: &[u8]) -> Vec<SentMessage> {
         let header = ControlHeader {
             tunnel: Some(self.connection.local()),
             session: session.and_then(SessionId::new),
@@ -159,7 +159,7 @@ impl ScriptedPeer {
     }
 
     /// Advances time, runs the timers and returns the messages that the connection sent.
-    pub fn wait(&mut self, span: Duration) -> Vec<SentMessage> {
+    pub(crate) fn wait(&mut self, span: Duration) -> Vec<SentMessage> {
         let end = self.now + span;
         let mut out = Vec::new();
         while let Some(due) = self.connection.poll_timeout().filter(|due| *due <= end) {
@@ -171,13 +171,13 @@ impl ScriptedPeer {
         out
     }
 
-    pub fn events(&mut self) -> Vec<Event> {
+    pub(crate) fn events(&mut self) -> Vec<Event> {
         std::iter::from_fn(|| self.connection.poll_event()).collect()
     }
 
     /// Commits the connection's progress and returns the messages that it sends. The peer's next message
     /// acknowledges them.
-    pub fn drain(&mut self) -> Vec<SentMessage> {
+    pub(crate) fn drain(&mut self) -> Vec<SentMessage> {
         self.connection.accept(self.now, self.connection.progress());
         let mut out = Vec::new();
         while let Some(octets) = self.connection.poll_transmit(self.now) {
@@ -195,7 +195,7 @@ impl ScriptedPeer {
     }
 }
 
-pub fn sccrp() -> Sccrp {
+pub(crate) fn sccrp() -> Sccrp {
     Sccrp {
         framing: 3,
         bearer: None,
@@ -210,7 +210,7 @@ pub fn sccrp() -> Sccrp {
 }
 
 /// Builds the SCCCN with the correct response to the challenge in the sent SCCRP.
-pub fn response_to(sent: &[SentMessage], secret: &Secret) -> Scccn {
+pub(crate) fn response_to(sent: &[SentMessage], secret: &Secret) -> Scccn {
     let challenge = sent.iter().find_map(|sent| match &sent.message {
         Some(Message::Sccrp(sccrp)) => sccrp.challenge.clone(),
         _ => None,
@@ -222,7 +222,7 @@ pub fn response_to(sent: &[SentMessage], secret: &Secret) -> Scccn {
 }
 
 /// Returns the result and error codes of the StopCCN, which must be the only message in `sent`.
-pub fn expect_stopccn(sent: &[SentMessage]) -> (u16, Option<u16>) {
+pub(crate) fn expect_stopccn(sent: &[SentMessage]) -> (u16, Option<u16>) {
     let [SentMessage { message: Some(Message::StopCcn(StopCcn { result, .. })), .. }] = sent else {
         panic!("one StopCCN expected: {sent:?}")
     };
@@ -231,7 +231,7 @@ pub fn expect_stopccn(sent: &[SentMessage]) -> (u16, Option<u16>) {
 
 /// Returns the header's session ID and the result and error codes of the CDN, which must be the only message
 /// in `sent`.
-pub fn expect_cdn(sent: &[SentMessage]) -> (u16, u16, Option<u16>) {
+pub(crate) fn expect_cdn(sent: &[SentMessage]) -> (u16, u16, Option<u16>) {
     let [SentMessage { header, message: Some(Message::Cdn(cdn)) }] = sent else {
         panic!("one CDN expected: {sent:?}")
     };
@@ -239,11 +239,11 @@ pub fn expect_cdn(sent: &[SentMessage]) -> (u16, u16, Option<u16>) {
 }
 
 /// Returns whether `sent` is a single ZLB with this Nr.
-pub fn only_acknowledged(sent: &[SentMessage], nr: u16) -> bool {
+pub(crate) fn only_acknowledged(sent: &[SentMessage], nr: u16) -> bool {
     matches!(sent, [SentMessage { header, message: None }] if header.nr == nr)
 }
 
-pub fn icrp_id(sent: &[SentMessage]) -> Option<(u16, u16)> {
+pub(crate) fn icrp_id(sent: &[SentMessage]) -> Option<(u16, u16)> {
     sent.iter().find_map(|sent| match &sent.message {
         Some(Message::Icrp(Icrp { assigned_session_id })) => {
             Some((sent.header.session.map_or(0, SessionId::get), assigned_session_id.get()))
@@ -252,7 +252,7 @@ pub fn icrp_id(sent: &[SentMessage]) -> Option<(u16, u16)> {
     })
 }
 
-pub fn decode_refusal(refusal: &Refusal) -> (TunnelId, u16, Option<u16>) {
+pub(crate) fn decode_refusal(refusal: &Refusal) -> (TunnelId, u16, Option<u16>) {
     let Ok(Packet::Control(packet)) = header::decode(&refusal.octets) else {
         panic!("expected a control message")
     };

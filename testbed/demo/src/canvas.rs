@@ -26,7 +26,7 @@ const GROUPS_PER_CHARACTER: u32 = 8;
 
 /// The live chart of the cluster demo.
 #[derive(Debug)]
-pub struct LiveChart {
+pub(crate) struct LiveChart {
     screen: TimestampedPrinter,
     /// Whether the output is a terminal that supports redrawing.
     live: bool,
@@ -71,7 +71,7 @@ impl PingReplyCount {
 }
 
 impl LiveChart {
-    pub fn new(screen: TimestampedPrinter, full_rate: f64) -> Self {
+    pub(crate) fn new(screen: TimestampedPrinter, full_rate: f64) -> Self {
         let dumb = std::env::var_os("TERM").is_none_or(|terminal| terminal == "dumb");
         Self {
             screen,
@@ -90,31 +90,31 @@ impl LiveChart {
     }
 
     /// Prints a message above the chart.
-    pub fn print_message(&mut self, text: &str) {
+    pub(crate) fn print_message(&mut self, text: &str) {
         self.erase();
         self.screen.print_message(text);
     }
 
     /// Prints a message, puts `mark` below the next bar, and starts a slow-motion recording.
-    pub fn event(&mut self, mark: char, text: &str) {
+    pub(crate) fn event(&mut self, mark: char, text: &str) {
         self.mark = Some(mark);
         self.slow = self.recent.iter().copied().collect();
         self.print_message(text);
     }
 
     /// Returns the bars around the last event, one per sample.
-    pub fn slow_motion(&self) -> String {
+    pub(crate) fn slow_motion(&self) -> String {
         self.slow.iter().collect()
     }
 
     /// Starts the chart at this report.
-    pub fn begin(&mut self, report: &SimulatorReport) {
+    pub(crate) fn begin(&mut self, report: &SimulatorReport) {
         self.sample_end = count(report);
         self.bar_end = self.sample_end;
     }
 
     /// Draws what the subscribers have seen since the last sample.
-    pub fn sample(&mut self, report: &SimulatorReport, view: &ParsedClusterStatus) {
+    pub(crate) fn sample(&mut self, report: &SimulatorReport, view: &ParsedClusterStatus) {
         let now = count(report);
         let height = bar(now.rate_since(self.sample_end) / self.full_rate);
         self.sample_end = now;

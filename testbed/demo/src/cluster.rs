@@ -40,7 +40,7 @@ const LAC_TIMEOUT: Duration = Duration::from_secs(31);
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs the demo. Returns whether the subscribers saw nothing worse than traffic gaps.
-pub fn run_demo(setting: &DemoParams, program: &Path, screen: TimestampedPrinter) -> Result<bool> {
+pub(crate) fn run_demo(setting: &DemoParams, program: &Path, screen: TimestampedPrinter) -> Result<bool> {
     let sessions = setting.sessions.unwrap_or(SESSIONS);
     let mut show = ClusterDemo::open(sessions, program, screen)?;
     let mut seen = Vec::new();

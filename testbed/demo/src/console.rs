@@ -35,7 +35,7 @@ struct Ports {
 
 /// Runs for `time`, or until interrupted. Returns whether the API then lists all subscribers that should be
 /// online.
-pub fn run_demo(program: &Path, time: Option<Duration>, screen: &TimestampedPrinter) -> Result<bool> {
+pub(crate) fn run_demo(program: &Path, time: Option<Duration>, screen: &TimestampedPrinter) -> Result<bool> {
     let dir = cleanup::temporary_dir("holdfast-demo-")?;
     let ports: Vec<Ports> = NODES.into_iter().map(Ports::of).collect::<io::Result<_>>()?;
     let (password, token) = (Alphanumeric.sample_string(&mut rand::rng(), 12), credentials::new_token());

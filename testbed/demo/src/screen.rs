@@ -6,21 +6,21 @@ use holdfast_lab::load_generator::{LivenessResult, SimulatorReport};
 
 /// Prints timestamped lines.
 #[derive(Debug)]
-pub struct TimestampedPrinter {
+pub(crate) struct TimestampedPrinter {
     start: Instant,
 }
 
 impl TimestampedPrinter {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { start: Instant::now() }
     }
 
-    pub fn print_message(&self, text: &str) {
+    pub(crate) fn print_message(&self, text: &str) {
         println!("{:6.1} s  {text}", self.start.elapsed().as_secs_f64());
     }
 
     /// Prints one line with the session and ping counts.
-    pub fn print_status(&self, report: &SimulatorReport) {
+    pub(crate) fn print_status(&self, report: &SimulatorReport) {
         let missing = report.pings_sent - report.pings_answered;
         self.print_message(&format!(
             "{:>4} sessions up, {} lost, {} renegotiated; {:>6} pings answered, {missing:>4} unanswered, \
@@ -34,7 +34,7 @@ impl TimestampedPrinter {
     }
 
     /// Prints the final results.
-    pub fn summary(&self, sessions: u32, report: &SimulatorReport, checked: &LivenessResult) {
+    pub(crate) fn summary(&self, sessions: u32, report: &SimulatorReport, checked: &LivenessResult) {
         println!();
         println!("Results for {sessions} subscribers");
         println!("  sessions up            {}", report.sessions_open);

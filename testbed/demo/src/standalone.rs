@@ -32,7 +32,7 @@ struct Demo {
 }
 
 /// Runs the demo. Returns whether the subscribers saw nothing worse than a traffic gap.
-pub fn run_demo(
+pub(crate) fn run_demo(
     setting: &DemoParams,
     program: &Path,
     keep: bool,

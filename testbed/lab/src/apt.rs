@@ -32,7 +32,7 @@ pub struct DebianRelease(&'static str);
 
 impl DebianRelease {
     pub const DEBIAN_12: Self = Self(DEBIAN_12);
-    pub const DEBIAN_12_BACKPORTS: Self = Self("bookworm-backports");
+    pub(crate) const DEBIAN_12_BACKPORTS: Self = Self("bookworm-backports");
 
     pub fn host() -> Self {
         Self(host_release())
@@ -55,7 +55,7 @@ impl DebianRelease {
     }
 
     /// Creates a root file system with the packages and all their libraries.
-    pub fn unpack_root(self, packages: &[&str], root: &Path) -> Result<()> {
+    pub(crate) fn unpack_root(self, packages: &[&str], root: &Path) -> Result<()> {
         unpack(&self.download_with_libraries(packages, &BTreeSet::new())?, root, NOT_IN_GUESTS)
     }
 

@@ -61,12 +61,12 @@ pub fn persist_dir(dir: TempDir) -> PathBuf {
 }
 
 /// Registers a process to be killed on an interrupt.
-pub fn register_process(pid: u32) {
+pub(crate) fn register_process(pid: u32) {
     PROCESSES.lock().expect("no thread panics with the lock held").push(pid);
 }
 
 /// Unregisters a process that has been reaped or should outlive the testbed. Its PID may be reused.
-pub fn forget_process(pid: u32) {
+pub(crate) fn forget_process(pid: u32) {
     PROCESSES.lock().expect("no thread panics with the lock held").retain(|known| *known != pid);
 }
 

@@ -1,7 +1,7 @@
 //! A cluster in network namespaces, with BGP routers and simulated LACs. The chaos scenarios, the cluster
 //! benchmarks and the demo run on it.
 
-pub mod bgp_speaker;
+pub(crate) mod bgp_speaker;
 pub mod disks;
 pub mod error;
 pub mod excuses;
@@ -13,13 +13,13 @@ pub mod mesh;
 mod new_calls;
 pub mod next_lns;
 pub mod node;
-pub mod outage;
+pub(crate) mod outage;
 pub mod process_faults;
 pub mod radius_relay;
 pub mod real_client;
 pub mod router;
 pub mod scenario_result;
-pub mod site_tunnels;
+pub(crate) mod site_tunnels;
 pub mod standing_checks;
 pub mod topology;
 

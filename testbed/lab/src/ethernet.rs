@@ -52,7 +52,7 @@ impl VlanPort {
     }
 
     /// Sets the receive buffer size, overriding the host's limit.
-    pub fn reserve(&self, bytes: usize) -> Result<()> {
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<()> {
         use nix::sys::socket::{setsockopt, sockopt};
         setsockopt(&self.socket, sockopt::RcvBufForce, &bytes).map_err(Error::unmet)
     }

@@ -26,7 +26,8 @@ use super::process::ProcessGroup;
 use crate::cleanup;
 use configuration::ExtraConfig;
 
-pub use certificates::{SERVER_NAME, TlsFiles};
+pub use certificates::SERVER_NAME;
+pub(crate) use certificates::TlsFiles;
 pub use stock_mysql::ConfigEdit;
 
 /// The RADIUS shared secret.
@@ -88,7 +89,11 @@ impl FreeRadius {
 
     /// Like [`Self::start_in`], with an SQL database for users whose names begin with `q`. It stores their
     /// accounting, counts their sessions, and leases them addresses from `leases` as the pool `sql`.
-    pub fn start_with_database(namespace: &Namespace, users: &str, leases: &[Ipv4Addr]) -> Result<Self> {
+    pub(crate) fn start_with_database(
+        namespace: &Namespace,
+        users: &str,
+        leases: &[Ipv4Addr],
+    ) -> Result<Self> {
         let more = |tree: &Path, dir: &Path| database::prepare(tree, dir, leases);
         Self::start_at(Some(namespace), (Ipv4Addr::LOCALHOST, STANDARD_PORTS), users, more)
     }

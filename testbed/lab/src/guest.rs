@@ -164,7 +164,7 @@ impl Guest {
     }
 
     /// Returns the lines of the guest's serial output from index `from` on.
-    pub fn journal_since(&self, from: usize) -> Vec<String> {
+    pub(crate) fn journal_since(&self, from: usize) -> Vec<String> {
         self.journal.lines.lock().expect("no panic while the journal is locked").0[from..].to_vec()
     }
 

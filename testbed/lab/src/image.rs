@@ -49,7 +49,7 @@ const GUEST_SCRIPTS: &[(&str, &str)] = &[
     ("etc/ppp/ipv6-up", include_str!("../../realclient/ipv6-up")),
 ];
 /// Script that runs in every guest and executes the host's commands.
-pub const COMMAND_SERVER_SCRIPT: &str = include_str!("../../realclient/serve");
+pub(crate) const COMMAND_SERVER_SCRIPT: &str = include_str!("../../realclient/serve");
 const XSTATE_SOURCE: &str = include_str!("../../realclient/xstate.c");
 
 /// Boot settings of a guest.
@@ -103,7 +103,7 @@ impl Image {
     }
 
     /// Returns the path of the library to preload into the kernel.
-    pub fn xstate(&self) -> PathBuf {
+    pub(crate) fn xstate(&self) -> PathBuf {
         self.dir.join("xstate.so")
     }
 
@@ -139,7 +139,7 @@ fn recipe_hash() -> String {
 }
 
 /// Hashes all inputs of an image, for use in the image's name.
-pub fn hash_of<'a>(recipe: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn hash_of<'a>(recipe: impl Iterator<Item = &'a str>) -> String {
     let mut hash = Md5::new();
     recipe.for_each(|text| hash.update(text));
     hash.finalize().iter().take(6).map(|octet| format!("{octet:02x}")).collect()

@@ -21,15 +21,15 @@ mod timers;
 mod tiny_lns;
 mod tunnel;
 
-pub use driver::CommandStreams;
+pub(crate) use driver::CommandStreams;
 pub use fleet::{DatagramToSend, LacFleet};
 pub use handle::{Error, Simulator, serve};
 pub use impairment::{ImpairedLink, Impairment};
 pub use json_messages::{
-    CallIds, Command, CommandReply, Event, HangUpMethod, LivenessResult, OutageReport, OutputLine,
-    ProtocolMilestone, SessionReport, SessionState, SimulatorReport,
+    CallIds, Command, Event, HangUpMethod, LivenessResult, OutageReport, ProtocolMilestone, SessionReport,
+    SessionState, SimulatorReport,
 };
-pub use label::CallAccountingKey;
+pub(crate) use label::CallAccountingKey;
 pub use plan::{LacProfiles, LoadGeneratorConfig};
 pub use ppp::AllowedAuthMethods;
 pub use tunnel::UNANSWERED;

@@ -101,12 +101,12 @@ fn remove(name: &str) {
 }
 
 /// Removes the namespaces of this process and its temporary directories, which use the same naming scheme.
-pub fn remove_own() {
+pub(crate) fn remove_own() {
     remove_where(|owner| owner == std::process::id());
 }
 
 /// Removes the namespaces and directories of testbed processes that have exited.
-pub fn remove_leftovers() {
+pub(crate) fn remove_leftovers() {
     remove_where(|owner| !is_testbed(owner));
 }
 

@@ -67,7 +67,7 @@ impl Drop for ProcessGroup {
 }
 
 /// Kills every process group. Call only at exit: the set stays locked, so that no new group can start.
-pub fn kill_all_for_exit() {
+pub(crate) fn kill_all_for_exit() {
     let groups = GROUPS.lock().expect("no panic while the set of groups is locked");
     // Child testbed processes get SIGTERM first, so that they can kill their own groups.
     let testbeds = groups.iter().filter(|group| is_testbed(group.cast_unsigned()));

@@ -115,7 +115,7 @@ impl VendorProfile {
     };
 
     /// SR OS.
-    pub const NOKIA: Self = Self {
+    pub(crate) const NOKIA: Self = Self {
         name: "nokia",
         receive_window: 64,
         hello_interval: Duration::from_secs(300),
@@ -124,7 +124,7 @@ impl VendorProfile {
     };
 
     /// VRP.
-    pub const HUAWEI: Self = Self {
+    pub(crate) const HUAWEI: Self = Self {
         name: "huawei",
         lockout: Lockout { after_failed_tunnel_setup: true, ..Lockout::FIVE_MINUTES },
         ..Self::RFC_2661
@@ -133,11 +133,11 @@ impl VendorProfile {
     /// RouterOS. All known values equal those of the RFC.
     pub const MIKROTIK: Self = Self { name: "mikrotik", ..Self::RFC_2661 };
 
-    pub const MPD5: Self =
+    pub(crate) const MPD5: Self =
         Self { name: "mpd5", retransmissions: 8, longest_wait: Duration::from_secs(10), ..Self::RFC_2661 };
 
     /// With its option for the offset bit.
-    pub const BNG_BLASTER: Self = Self {
+    pub(crate) const BNG_BLASTER: Self = Self {
         name: "bngblaster",
         data_header: DataHeaderHabits { empty_offset: true, ..Self::RFC_2661.data_header },
         ..Self::RFC_2661

@@ -238,7 +238,7 @@ impl Client {
     }
 
     /// Takes the interface down, if it is up.
-    pub fn take_down(&mut self, why: DownReason) {
+    pub(crate) fn take_down(&mut self, why: DownReason) {
         if self.is_up() {
             self.downs += 1;
             self.events.push(Event::Down(why));

@@ -68,7 +68,7 @@ impl MppeClientState {
     }
 
     /// The start keys of both directions.
-    pub fn start_keys(&self) -> [[u8; 16]; 2] {
+    pub(crate) fn start_keys(&self) -> [[u8; 16]; 2] {
         [self.send.start, self.receive.start]
     }
 

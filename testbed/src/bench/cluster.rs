@@ -41,7 +41,7 @@ pub struct NodeMemory {
 
 impl ClusterBenchResult {
     /// Whether every session came up, stayed and answered.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.setup.is_complete() && self.sessions_lost == 0 && self.sessions_silent == 0
     }
 }

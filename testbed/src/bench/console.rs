@@ -46,7 +46,7 @@ const FLOOD_CLIENTS: usize = 16;
 /// Result for a standalone node that measures its lines with LCP echoes. Each subscriber has a week of
 /// earlier calls in the history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ConsoleBenchResult {
+pub(crate) struct ConsoleBenchResult {
     pub sessions: u32,
     pub pages: Vec<PageLoadTime>,
     /// Pages served while many clients request all pages continuously.
@@ -57,7 +57,7 @@ pub struct ConsoleBenchResult {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct PageLoadTime {
+pub(crate) struct PageLoadTime {
     pub page: &'static str,
     pub median_ms: f64,
     pub longest_ms: f64,
@@ -78,7 +78,7 @@ impl fmt::Display for ConsoleBenchResult {
     }
 }
 
-pub fn console(setting: &BenchParams, sessions: u32) -> Result<ConsoleBenchResult, Error> {
+pub(crate) fn console(setting: &BenchParams, sessions: u32) -> Result<ConsoleBenchResult, Error> {
     let (port, token) = (unused_port()?, credentials::new_token());
     let (node, mut simulator) = start(setting, sessions, port, &token)?;
     let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).max_redirects(0).build());

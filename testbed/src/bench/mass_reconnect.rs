@@ -42,7 +42,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Results with a tenth of the sessions and with all sessions.
 #[derive(Clone, Debug, Serialize)]
-pub struct OutageResult {
+pub(crate) struct OutageResult {
     pub tenth: ReconnectResult,
     pub all: ReconnectResult,
     /// Setup rate of `all` divided by that of `tenth`.
@@ -51,7 +51,7 @@ pub struct OutageResult {
 
 /// Result of one mass reconnect.
 #[derive(Clone, Debug, Serialize)]
-pub struct ReconnectResult {
+pub(crate) struct ReconnectResult {
     pub sessions: u32,
     pub tunnels: u32,
     /// Each LAC has its own address.
@@ -76,7 +76,7 @@ pub struct ReconnectResult {
 
 /// Results for the sessions that were up before the mass reconnect.
 #[derive(Clone, Debug, Serialize)]
-pub struct ExistingSessionsResult {
+pub(crate) struct ExistingSessionsResult {
     pub sessions: u32,
     pub lost: u64,
     pub renegotiated: u64,
@@ -105,7 +105,7 @@ impl ReconnectResult {
 
 impl OutageResult {
     /// Whether every session came up and no existing session was disturbed.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.tenth.is_complete() && self.all.is_complete()
     }
 }
@@ -169,7 +169,7 @@ impl fmt::Display for OutageResult {
 
 /// Reconnects a tenth of `sessions` and then all of them, each time on a new node. `lacs` is the number of
 /// LACs in the full run; by default it follows from the number of tunnels.
-pub fn outage(setting: &BenchParams, sessions: u32, lacs: Option<u32>) -> Result<OutageResult, Error> {
+pub(crate) fn outage(setting: &BenchParams, sessions: u32, lacs: Option<u32>) -> Result<OutageResult, Error> {
     let tenth = measure_reconnect(setting, (sessions / 10).max(1), lacs.map(|lacs| lacs.div_ceil(10)))?;
     let all = measure_reconnect(setting, sessions, lacs)?;
     let rate_ratio = all.sessions_per_second / tenth.sessions_per_second.max(f64::MIN_POSITIVE);

@@ -33,7 +33,7 @@ const WARM_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Times count from the end of the RADIUS server's stall.
 #[derive(Debug, Default, Serialize)]
-pub struct OverloadResult {
+pub(crate) struct OverloadResult {
     case: &'static str,
     load: String,
     lines: u32,
@@ -57,7 +57,7 @@ pub struct OverloadResult {
 
 /// Runs what `filter` selects: a list of texts that are matched against `CASE/LOAD`. Returns whether Holdfast has kept
 /// all established service.
-pub fn run(
+pub(super) fn run(
     setting: &BenchParams,
     filter: &str,
     print: impl Fn(&OverloadResult) -> Result<()>,

@@ -26,7 +26,7 @@ const TIME_OFF: Duration = Duration::from_secs(30);
 
 /// Result for a standalone node whose idle subscribers answer every probe.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ProbeBenchResult {
+pub(crate) struct ProbeBenchResult {
     pub sessions: u32,
     /// With probing and time series disabled.
     pub off: ProbeCostMeasurement,
@@ -38,7 +38,7 @@ pub struct ProbeBenchResult {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct ProbeCostMeasurement {
+pub(crate) struct ProbeCostMeasurement {
     pub probes_per_second: f64,
     /// CPU use of the whole process, in percent of one core.
     pub cpu_percent: f64,
@@ -67,7 +67,7 @@ impl fmt::Display for ProbeBenchResult {
     }
 }
 
-pub fn probes(setting: &BenchParams, sessions: u32) -> Result<ProbeBenchResult, Error> {
+pub(crate) fn probes(setting: &BenchParams, sessions: u32) -> Result<ProbeBenchResult, Error> {
     let settings = Settings { sections: OFF.to_owned(), ..Settings::default() };
     let mut node = NodeUnderTest::with(&setting.program, &settings)?;
     node.daemon.start()?;

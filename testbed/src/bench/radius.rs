@@ -18,11 +18,11 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::namespace::Namespace;
 
 /// The RADIUS shared secret.
-pub const SECRET: &str = "bench";
+pub(crate) const SECRET: &str = "bench";
 /// User name pattern, with a number for the `%`. Each such user always gets the same IPv4 address, /64 and
 /// /56 from [`FIXED_BLOCKS`].
-pub const FIXED_USER: &str = "fixed%@isp.example";
-pub const FIXED_BLOCKS: [&str; 3] = ["100.96.0.0/11", "3fff:1::/32", "3fff:2::/32"];
+pub(crate) const FIXED_USER: &str = "fixed%@isp.example";
+pub(crate) const FIXED_BLOCKS: [&str; 3] = ["100.96.0.0/11", "3fff:1::/32", "3fff:2::/32"];
 /// The standard authentication and accounting ports, used only inside a namespace.
 const PORTS: [u16; 2] = [1812, 1813];
 /// Acct-Status-Type (RFC 2866 §5.1).
@@ -32,7 +32,7 @@ const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A running server; it ends when dropped.
 #[derive(Debug)]
-pub struct MockRadiusServer {
+pub(crate) struct MockRadiusServer {
     shared: Arc<ServerState>,
     threads: Vec<JoinHandle<()>>,
     ports: [u16; 2],
@@ -46,7 +46,7 @@ struct ServerState {
 
 impl MockRadiusServer {
     /// Starts the server on free loopback ports. It leaves address assignment to the LNS.
-    pub fn start() -> Result<Self> {
+    pub(crate) fn start() -> Result<Self> {
         let bind = || UdpSocket::bind((Ipv4Addr::LOCALHOST, 0));
         let sockets = [bind(), bind()].map(|bound| bound.map_err(|source| Error::io("RADIUS", source)));
         let [access, accounting] = sockets;
@@ -54,7 +54,7 @@ impl MockRadiusServer {
     }
 
     /// Starts the server on loopback in a namespace. It assigns consecutive addresses from `first`, if given.
-    pub fn start_in(namespace: &Namespace, first: impl Into<Option<Ipv4Addr>>) -> Result<Self> {
+    pub(crate) fn start_in(namespace: &Namespace, first: impl Into<Option<Ipv4Addr>>) -> Result<Self> {
         let bind = |port: u16| {
             let bound = namespace.enter(|| UdpSocket::bind((Ipv4Addr::LOCALHOST, port)))?;
             bound.map_err(|source| Error::io("RADIUS", source))
@@ -77,12 +77,12 @@ impl MockRadiusServer {
     }
 
     /// The number of sessions whose accounting Start has arrived.
-    pub fn starts(&self) -> usize {
+    pub(crate) fn starts(&self) -> usize {
         self.shared.starts.load(Ordering::Relaxed)
     }
 
     /// Returns the `[[radius]]` section that points a node to this server.
-    pub fn section(&self) -> String {
+    pub(crate) fn section(&self) -> String {
         let [auth, acct] = self.ports;
         format!(
             "[[radius]]\naddress = \"127.0.0.1\"\nauth_port = {auth}\nacct_port = {acct}\nsecret = \"{SECRET}\"\n"

@@ -20,8 +20,8 @@ use super::BenchParams;
 use super::radius::{self, FIXED_BLOCKS, FIXED_USER, MockRadiusServer};
 use crate::chaos;
 
-pub use self::many_sessions::hold;
-pub use self::redial::redial;
+pub(super) use self::many_sessions::hold;
+pub(super) use self::redial::redial;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -38,7 +38,7 @@ const DEMOTION: &str = "standing=\"last resort\"";
 
 /// Result of one run.
 #[derive(Debug, Default, Serialize)]
-pub struct ScaleResult {
+pub(crate) struct ScaleResult {
     pub sessions: u32,
     pub tunnels: u32,
     pub figures: Vec<Measurement>,
@@ -47,7 +47,7 @@ pub struct ScaleResult {
 }
 
 #[derive(Debug, Serialize)]
-pub struct Measurement {
+pub(crate) struct Measurement {
     pub name: String,
     pub value: f64,
     pub unit: &'static str,

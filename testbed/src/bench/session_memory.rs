@@ -97,7 +97,7 @@ impl fmt::Display for MinMedianMax {
 
 impl SessionMemoryResult {
     /// Whether every session came up, stayed and answered.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         let all = u64::from(self.sessions);
         let stayed = self.sessions_open == all && self.sessions_lost == 0 && self.sessions_silent == 0;
         stayed && self.rounds.iter().all(SetupRateComparison::is_complete)

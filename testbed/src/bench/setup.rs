@@ -40,7 +40,7 @@ pub struct SessionSetupResult {
 
 impl SessionSetupResult {
     /// Whether every session came up and responds.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.sessions_open == u64::from(self.sessions) && self.sessions_silent == 0
     }
 }

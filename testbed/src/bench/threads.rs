@@ -20,7 +20,7 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The cost on a standalone node with local users. Memory is the proportional set size.
 #[derive(Debug, Serialize)]
-pub struct ThreadCost {
+pub(crate) struct ThreadCost {
     is_baseline: bool,
     threads: usize,
     /// Without tunnels, in percent of one core.
@@ -49,7 +49,11 @@ impl fmt::Display for ThreadCost {
 }
 
 /// Measures the cases alternately.
-pub fn run(setting: &BenchParams, baseline: Option<&Path>, rounds: u32) -> Result<Vec<ThreadCost>, Error> {
+pub(super) fn run(
+    setting: &BenchParams,
+    baseline: Option<&Path>,
+    rounds: u32,
+) -> Result<Vec<ThreadCost>, Error> {
     let programs = || [None].into_iter().chain(baseline.map(Some));
     let cases =
         THREADS.into_iter().flat_map(|threads| programs().map(move |program| (program, threads, Vec::new())));

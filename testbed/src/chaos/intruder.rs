@@ -20,19 +20,19 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An unauthorized TLS client.
 #[derive(Clone, Debug)]
-pub struct UnauthorizedTlsClient {
+pub(crate) struct UnauthorizedTlsClient {
     config: Arc<ClientConfig>,
 }
 
 impl UnauthorizedTlsClient {
-    pub fn without_certificate() -> io::Result<Self> {
+    pub(crate) fn without_certificate() -> io::Result<Self> {
         let config = builder()?.with_no_client_auth();
         Ok(Self { config: Arc::new(config) })
     }
 
     /// Uses the certificate of a member of another cluster, from the directory that `holdfast cluster init`
     /// wrote.
-    pub fn with_foreign_certificate(dir: &Path, node: u8) -> io::Result<Self> {
+    pub(crate) fn with_foreign_certificate(dir: &Path, node: u8) -> io::Result<Self> {
         let file = |end: &str| dir.join(format!("node-{node}.{end}"));
         let certificate = CertificateDer::from_pem_file(file("pem")).map_err(io::Error::other)?;
         let key = PrivateKeyDer::from_pem_file(file("key")).map_err(io::Error::other)?;
@@ -41,7 +41,7 @@ impl UnauthorizedTlsClient {
     }
 
     /// Connects and sends data. Returns whether the node replied with application data.
-    pub fn try_connect(&self, node: SocketAddr) -> io::Result<bool> {
+    pub(crate) fn try_connect(&self, node: SocketAddr) -> io::Result<bool> {
         let socket = TcpStream::connect_timeout(&node, RESPONSE_TIMEOUT)?;
         socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         let name = ServerName::from(node.ip());

@@ -16,13 +16,13 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// A batch of new LACs. Dropping it stops them without closing their tunnels.
 #[derive(Debug)]
-pub struct NewLacBatch {
+pub(crate) struct NewLacBatch {
     simulator: Simulator,
 }
 
 /// Results of a batch of new LACs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NewLacReport {
+pub(crate) struct NewLacReport {
     pub up: u64,
     /// Descriptions of the violations.
     pub wrong: Vec<String>,
@@ -30,7 +30,7 @@ pub struct NewLacReport {
 
 impl NewLacBatch {
     /// Starts dialling, spread over a few seconds. `batch` numbers the batches within a scenario.
-    pub fn dial(bed: &ChaosLab, batch: u8) -> Result<Self> {
+    pub(super) fn dial(bed: &ChaosLab, batch: u8) -> Result<Self> {
         let first = u32::from(FIRST_LAC) + u32::from(LACS) + u32::from(batch) * u32::from(COUNT);
         let plan = LoadGeneratorConfig {
             lacs: COUNT,
@@ -47,7 +47,7 @@ impl NewLacBatch {
     }
 
     /// Checks every tunnel and session, then closes the tunnels.
-    pub fn check_and_close(mut self) -> Result<NewLacReport> {
+    pub(crate) fn check_and_close(mut self) -> Result<NewLacReport> {
         let checked = self.simulator.check(CHECK_TIMEOUT)?;
         let report = self.simulator.report()?;
         let counts = [

@@ -3,25 +3,25 @@
 mod backup_lines;
 mod degraded;
 mod ethernet;
-pub mod ipsec;
+pub(crate) mod ipsec;
 mod ipv6;
 mod kill;
-pub mod l2tpv3;
+pub(crate) mod l2tpv3;
 mod links;
 mod lost_limit;
 mod members;
-pub mod mppe;
+pub(crate) mod mppe;
 mod network;
 mod non_members;
 mod pair;
-pub mod radius;
+pub(super) mod radius;
 mod redial;
 mod restart;
 mod ride_through;
 mod rollback;
-pub mod routed_subscriber;
+pub(crate) mod routed_subscriber;
 mod sick;
-pub mod soak;
+pub(crate) mod soak;
 mod table_failure;
 mod timed_kills;
 mod upgrade;
@@ -33,7 +33,7 @@ use holdfast_lab::node_program::{FIRST_RELEASE, PREVIOUS_RELEASE, RELEASE_0_2};
 
 /// A scenario's name, description, requirements and entry point.
 #[derive(Clone, Copy, Debug)]
-pub struct Scenario {
+pub(crate) struct Scenario {
     pub name: &'static str,
     pub about: &'static str,
     pub needs: LabRequirement,
@@ -42,7 +42,7 @@ pub struct Scenario {
 
 /// The kind of lab that a scenario requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LabRequirement {
+pub(crate) enum LabRequirement {
     /// One node is enough.
     Anything,
     /// Several serving nodes.
@@ -76,7 +76,7 @@ pub enum LabRequirement {
 }
 
 /// All scenarios, in the order in which `--all` runs them.
-pub const ALL: &[Scenario] = &[
+pub(crate) const ALL: &[Scenario] = &[
     Scenario {
         name: "kill-owner",
         about: "kill -9 the node that owns the most tunnel groups (the owner)",

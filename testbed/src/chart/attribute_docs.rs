@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_config::radius_attributes::table::{AttributeGroup, TABLE};
 use holdfast_config::radius_attributes::{Action, SessionAttribute};
 
-pub const PAGE: &str = "docs/radius-attributes.md";
+pub(crate) const PAGE: &str = "docs/radius-attributes.md";
 
 fn section(action: Action) -> &'static str {
     use SessionAttribute::{Class, Expiry, IdleTimeout, InterimInterval, SessionTimeout};
@@ -34,7 +34,7 @@ fn line(row: &AttributeGroup) -> String {
 }
 
 /// Replaces the rows of the first table below each heading.
-pub fn with_attribute_tables(page: &str) -> Result<String, String> {
+pub(crate) fn with_attribute_tables(page: &str) -> Result<String, String> {
     let mut lines = Vec::from_iter(page.lines().map(String::from));
     for heading in BTreeSet::from_iter(TABLE.iter().map(|row| section(row.action))) {
         let mut below =

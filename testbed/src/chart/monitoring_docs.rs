@@ -41,12 +41,12 @@ const LABELS: &[(&[&str], &str)] = &[
 ];
 
 /// Returns the path and the current text of both pages.
-pub fn pages() -> io::Result<[(&'static str, String); 2]> {
+pub(crate) fn pages() -> io::Result<[(&'static str, String); 2]> {
     Ok([("docs/metrics.md", metrics_page()?), ("docs/alerts.md", alerts_page()?)])
 }
 
 /// Checks that the reference has every series of a scrape, with the same labels.
-pub fn check_scrape(scrape: &str) -> Result<(), String> {
+pub(crate) fn check_scrape(scrape: &str) -> Result<(), String> {
     let page = metrics_page().map_err(|error| error.to_string())?;
     for series in scrape.lines().filter_map(|line| line.strip_prefix("holdfast_")) {
         let (name, rest) = series.split_once(['{', ' ']).unwrap_or_default();

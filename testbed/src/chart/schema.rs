@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 /// Returns the contents of `values.schema.json`.
-pub fn text() -> String {
+pub(crate) fn text() -> String {
     let mut schema = chart();
     schema["properties"]["config"] = holdfast_config::generated_docs::chart_schema();
     schema["required"].as_array_mut().expect("the schema root is an object").push("config".into());

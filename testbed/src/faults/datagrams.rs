@@ -6,7 +6,7 @@ use holdfast_protocol::iana::framing;
 use holdfast_protocol::message::{Message, Sccrq};
 
 /// Builds an SCCRQ for a tunnel that is never completed.
-pub fn sccrq(assigned: TunnelId) -> Vec<u8> {
+pub(super) fn sccrq(assigned: TunnelId) -> Vec<u8> {
     let sccrq = Sccrq {
         framing: framing::SYNCHRONOUS,
         bearer: None,
@@ -23,7 +23,7 @@ pub fn sccrq(assigned: TunnelId) -> Vec<u8> {
 }
 
 /// Builds malformed or meaningless datagrams for an established session. None may disturb it.
-pub fn hostile(tunnel: u16, session: u16) -> Vec<Vec<u8>> {
+pub(crate) fn hostile(tunnel: u16, session: u16) -> Vec<Vec<u8>> {
     let [t0, t1] = tunnel.to_be_bytes();
     let [s0, s1] = session.to_be_bytes();
     let data = |rest: &[u8]| [&[0x00, 0x02, t0, t1, s0, s1], rest].concat();
@@ -63,6 +63,6 @@ pub fn hostile(tunnel: u16, session: u16) -> Vec<Vec<u8>> {
 }
 
 /// Encodes bytes for `Command::Inject`.
-pub fn hexadecimal(octets: &[u8]) -> String {
+pub(crate) fn hexadecimal(octets: &[u8]) -> String {
     octets.iter().map(|octet| format!("{octet:02x}")).collect()
 }

@@ -25,7 +25,7 @@ const DISK_MIB: u32 = 90;
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Fills the disk under load, restarts the node on the full disk, and then frees space.
-pub fn full(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn full(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     in_mount_namespace(|| {
         let dir = cleanup::temporary_dir("holdfast-testbed-disk-")?;
         let _disk = SmallDisk::mount(dir.path(), DISK_MIB)?;
@@ -124,7 +124,7 @@ fn new_tunnel_refused(fixture: &mut NodeFixture) -> Result<(), Error> {
 
 /// The node must refuse to start on a read-only data directory, and restore its sessions once that is
 /// writable again.
-pub fn read_only(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn read_only(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     in_mount_namespace(|| {
         let dir = cleanup::temporary_dir("holdfast-testbed-disk-")?;
         let disk = SmallDisk::mount(dir.path(), DISK_MIB)?;

@@ -5,7 +5,7 @@ use holdfast_management::api::ClientError;
 
 /// The result of a scenario that did not fail.
 #[derive(Debug)]
-pub enum ScenarioOutcome {
+pub(crate) enum ScenarioOutcome {
     /// The scenario passed, with a one-sentence summary.
     Held(String),
     /// The scenario cannot run on this host.
@@ -14,7 +14,7 @@ pub enum ScenarioOutcome {
 
 /// The failure of a scenario.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// The node behaved incorrectly.
     #[error("{0}")]
     Violation(String),
@@ -31,12 +31,12 @@ pub enum Error {
 }
 
 /// Returns a violation unless `holds` is true.
-pub fn ensure(holds: bool, violation: impl FnOnce() -> String) -> Result<(), Error> {
+pub(crate) fn ensure(holds: bool, violation: impl FnOnce() -> String) -> Result<(), Error> {
     if holds { Ok(()) } else { Err(Error::Violation(violation())) }
 }
 
 /// Returns a violation unless `text` contains every string in `wanted`.
-pub fn ensure_contains(text: &str, wanted: &[&str]) -> Result<(), Error> {
+pub(crate) fn ensure_contains(text: &str, wanted: &[&str]) -> Result<(), Error> {
     let missing: Vec<_> = wanted.iter().filter(|part| !text.contains(**part)).collect();
     ensure(missing.is_empty(), || format!("the output lacks {missing:?}:\n{text}"))
 }

@@ -18,11 +18,11 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for all tunnels and sessions to answer the liveness check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the node may take to react.
-pub const REACTION_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const REACTION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A node under test, with methods to dial in and to query it.
 #[derive(Debug)]
-pub struct NodeFixture {
+pub(crate) struct NodeFixture {
     /// `None` only during `drop`.
     node: Option<NodeUnderTest>,
     setting: ScenarioRunOptions,
@@ -30,34 +30,34 @@ pub struct NodeFixture {
 
 impl NodeFixture {
     /// Writes the configuration; starts nothing yet.
-    pub fn new(setting: &ScenarioRunOptions, settings: &Settings) -> Result<Self, Error> {
+    pub(super) fn new(setting: &ScenarioRunOptions, settings: &Settings) -> Result<Self, Error> {
         let node = NodeUnderTest::with(&setting.program, settings)?;
         Ok(Self { node: Some(node), setting: setting.clone() })
     }
 
     /// As [`Self::new`], and starts the node.
-    pub fn start(setting: &ScenarioRunOptions, settings: &Settings) -> Result<Self, Error> {
+    pub(super) fn start(setting: &ScenarioRunOptions, settings: &Settings) -> Result<Self, Error> {
         let mut fixture = Self::new(setting, settings)?;
         fixture.node().daemon.start()?;
         Ok(fixture)
     }
 
-    pub fn node(&mut self) -> &mut NodeUnderTest {
+    pub(super) fn node(&mut self) -> &mut NodeUnderTest {
         self.node.as_mut().expect("set until the fixture is dropped")
     }
 
     /// Kills the node with SIGKILL and starts it again.
-    pub fn restart(&mut self) -> Result<(), Error> {
+    pub(super) fn restart(&mut self) -> Result<(), Error> {
         self.node().daemon.kill()?;
         Ok(self.node().daemon.start()?)
     }
 
-    pub fn socket(&self) -> PathBuf {
+    pub(crate) fn socket(&self) -> PathBuf {
         self.node.as_ref().expect("set until the fixture is dropped").socket()
     }
 
     /// Returns a simulator plan for this node, with one LAC and one ping per second.
-    pub fn plan(&mut self, tunnels: u32, sessions: u32) -> LoadGeneratorConfig {
+    pub(super) fn plan(&mut self, tunnels: u32, sessions: u32) -> LoadGeneratorConfig {
         LoadGeneratorConfig {
             target: self.node().daemon.address(),
             tunnels,
@@ -71,12 +71,12 @@ impl NodeFixture {
     }
 
     /// Starts a simulator without dialling.
-    pub fn simulate(&self, plan: &LoadGeneratorConfig) -> Result<Simulator, Error> {
+    pub(crate) fn simulate(&self, plan: &LoadGeneratorConfig) -> Result<Simulator, Error> {
         Ok(Simulator::spawn(&self.setting.testbed, plan)?)
     }
 
     /// As [`Self::simulate`], and establishes the first `sessions` sessions.
-    pub fn dial(&self, plan: &LoadGeneratorConfig, sessions: u32) -> Result<Simulator, Error> {
+    pub(super) fn dial(&self, plan: &LoadGeneratorConfig, sessions: u32) -> Result<Simulator, Error> {
         let mut simulator = self.simulate(plan)?;
         simulator.dial(sessions, Some(200))?;
         simulator.wait_until("all sessions up", DIAL_TIMEOUT, |report| {
@@ -86,35 +86,39 @@ impl NodeFixture {
     }
 
     /// Returns the node's status, waiting for the control socket if necessary.
-    pub fn status(&self) -> Result<StatusReport, Error> {
+    pub(super) fn status(&self) -> Result<StatusReport, Error> {
         // The node binds its L2TP port before its control socket.
         let status = || Ok::<_, Error>(node_api::status(&self.socket()));
         Ok(wait::wait_for("the node answers", REACTION_TIMEOUT, status, Result::is_ok)??)
     }
 
     /// The counter, summed over its labels.
-    pub fn counter(&self, name: &str) -> Result<u64, Error> {
+    pub(super) fn counter(&self, name: &str) -> Result<u64, Error> {
         Ok(node_api::counter(&self.status()?, name))
     }
 
     /// Waits until the node's status satisfies `done`.
-    pub fn wait(&self, what: &str, done: impl Fn(&StatusReport) -> bool) -> Result<StatusReport, Error> {
+    pub(super) fn wait(
+        &self,
+        what: &str,
+        done: impl Fn(&StatusReport) -> bool,
+    ) -> Result<StatusReport, Error> {
         wait::wait_for(what, REACTION_TIMEOUT, || self.status(), done)
     }
 
     /// Everything that the node has printed.
-    pub fn printed(&mut self) -> Result<String, Error> {
+    pub(crate) fn printed(&mut self) -> Result<String, Error> {
         Ok(self.node().daemon.printed()?)
     }
 
     /// Waits until the node has printed all of `wanted`. A thread writes the log, so a line can come after the reply.
-    pub fn expect_printed(&mut self, wanted: &[&str]) -> Result<(), Error> {
+    pub(crate) fn expect_printed(&mut self, wanted: &[&str]) -> Result<(), Error> {
         poll(REACTION_TIMEOUT, || ensure_contains(&self.printed().ok()?, wanted).ok());
         ensure_contains(&self.printed()?, wanted)
     }
 
     /// Starts a node that must exit with an error, and returns its output.
-    pub fn expect_start_failure(&mut self) -> Result<String, Error> {
+    pub(crate) fn expect_start_failure(&mut self) -> Result<String, Error> {
         let before = self.printed().unwrap_or_default().len();
         let daemon = &mut self.node().daemon;
         daemon.spawn()?;
@@ -140,7 +144,7 @@ impl Drop for NodeFixture {
 }
 
 /// Checks that exactly `open` sessions are up and responsive, and that none was lost or renegotiated.
-pub fn ensure_undisturbed(simulator: &mut Simulator, open: u32) -> Result<(), Error> {
+pub(crate) fn ensure_undisturbed(simulator: &mut Simulator, open: u32) -> Result<(), Error> {
     let checked = simulator.check(CHECK_TIMEOUT)?;
     let report = simulator.report()?;
     let found = [

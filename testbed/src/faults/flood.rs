@@ -82,7 +82,7 @@ impl Drop for SccrqFlood {
 }
 
 /// One source floods; another one opens new tunnels.
-pub fn one_source(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn one_source(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::with_default_admission())?;
     let plan = fixture.plan(TUNNELS, SESSIONS + CALLS);
     let mut established = fixture.dial(&plan, SESSIONS)?;
@@ -106,7 +106,7 @@ pub fn one_source(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error
 
 /// 100 sources flood, which reaches the global half-open limit. Calls must succeed on existing tunnels, and
 /// new tunnels once the half-open ones have expired.
-pub fn many_sources(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn many_sources(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut settings = Settings::with_default_admission();
     // A busy machine opens tunnels so slowly that they would time out before the default cap is reached.
     settings.half_open.0 = 200;
@@ -142,7 +142,7 @@ pub fn many_sources(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Err
 }
 
 /// The flood spoofs the address of a LAC, which must still be able to open a tunnel.
-pub fn forged_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn forged_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::with_default_admission())?;
     let lac = LoadGeneratorConfig { source: Ipv4Addr::new(127, 0, 0, 2).into(), ..fixture.plan(1, CALLS) };
     let flood = SccrqFlood::start(lac.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;

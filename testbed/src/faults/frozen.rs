@@ -24,7 +24,7 @@ const ROUNDS: usize = 2;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Freezes and resumes both processes twice, then restarts the daemon, then stops the watch process.
-pub fn with_its_parent(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn with_its_parent(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     if !nix::unistd::geteuid().is_root() {
         return Ok(ScenarioOutcome::Skipped("creating a network namespace needs root"));
     }

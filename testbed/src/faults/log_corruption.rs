@@ -85,7 +85,7 @@ fn refuses_until_repaired(
 }
 
 /// Flips a bit in the middle of the synced part of the log.
-pub fn damaged(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn damaged(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     refuses_until_repaired(
         setting,
         |used| FRAMES_OFFSET + (used - FRAMES_OFFSET) / 3,
@@ -95,7 +95,7 @@ pub fn damaged(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
 }
 
 /// Gives the log the format version of a future release.
-pub fn newer(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn newer(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     refuses_until_repaired(
         setting,
         |_| VERSION_OFFSET,
@@ -105,7 +105,7 @@ pub fn newer(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
 }
 
 /// Appends a partial write to the log, as a power failure would.
-pub fn torn(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn torn(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let (mut fixture, mut simulator, segment, used) = killed_node(setting)?;
     let garbage: Vec<u8> = (1..=200).collect();
     let file = OpenOptions::new().write(true).open(&segment)?;

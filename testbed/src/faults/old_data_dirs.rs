@@ -59,7 +59,7 @@ acct_port = 9
 secret = "of nobody"
 "#;
 
-pub fn earlier_releases(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn earlier_releases(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     for stored in STORED {
         expect_loads(setting, stored)?;
     }

@@ -46,7 +46,7 @@ fn inject(fixture: &NodeFixture, target: InjectedFault, counter: &str, count: u6
 }
 
 /// 20 panics each in one session, one tunnel and one shard of a node with 1,000 sessions.
-pub fn twenty_each(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn twenty_each(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = start(setting)?;
     let plan = fixture.plan(TUNNELS, SESSIONS + 20);
     let mut simulator = fixture.dial(&plan, SESSIONS)?;
@@ -86,7 +86,7 @@ pub fn twenty_each(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Erro
 }
 
 /// Makes a session and a tunnel panic repeatedly. The node must close only those.
-pub fn panic_loop(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn panic_loop(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = start(setting)?;
     let plan = fixture.plan(10, 100);
     let mut simulator = fixture.dial(&plan, 100)?;

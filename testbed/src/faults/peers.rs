@@ -18,7 +18,7 @@ const GARBAGE: u32 = 5_000;
 const WITH_SECRET: &str = "host_name = \"*\"\nsecret = \"right\"\nrequire_challenge = true";
 
 /// The LAC's secret differs from its profile's.
-pub fn wrong_secret(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn wrong_secret(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let settings = Settings { lac: WITH_SECRET, ..Settings::default() };
     let mut fixture = NodeFixture::start(setting, &settings)?;
     let right = LoadGeneratorConfig { secret: Some("right".into()), ..fixture.plan(1, 20) };
@@ -43,7 +43,7 @@ pub fn wrong_secret(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Err
 }
 
 /// No profile matches the LAC's host name.
-pub fn unknown_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn unknown_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let settings = Settings { lac: r#"host_name = "lac0""#, ..Settings::default() };
     let mut fixture = NodeFixture::start(setting, &settings)?;
     let known = fixture.plan(1, 20);
@@ -62,7 +62,7 @@ pub fn unknown_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Erro
 }
 
 /// Sends malformed packets from the address and port of established tunnels, some with valid IDs.
-pub fn garbage(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn garbage(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let plan = fixture.plan(TUNNELS, SESSIONS + 20);
     let mut simulator = fixture.dial(&plan, SESSIONS)?;
@@ -96,7 +96,7 @@ pub fn garbage(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
 }
 
 /// More subscribers than addresses.
-pub fn full_pool(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn full_pool(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let settings = Settings { pool: "100.64.0.0/28", ..Settings::default() };
     let mut fixture = NodeFixture::start(setting, &settings)?;
     let size = fixture.status()?.pools.first().map_or(0, |pool| pool.size);
@@ -121,7 +121,7 @@ pub fn full_pool(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error>
 
 /// Makes the pools treat used addresses as free. The session table must reject those, and the new subscribers
 /// must get other addresses.
-pub fn address_in_use(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn address_in_use(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     const BEFORE: u32 = 8;
     const FORGOTTEN: usize = 3;
     let settings = Settings { pool: "100.64.0.0/28", ..Settings::default() };

@@ -12,7 +12,7 @@ use super::error::{Error, ScenarioOutcome};
 const NOT_ROOT: &str = "mounts need root";
 
 /// Runs `work` on a thread with a mount namespace of its own; skips it without root.
-pub fn in_mount_namespace(
+pub(crate) fn in_mount_namespace(
     work: impl FnOnce() -> Result<ScenarioOutcome, Error> + Send,
 ) -> Result<ScenarioOutcome, Error> {
     if !nix::unistd::geteuid().is_root() {
@@ -31,11 +31,11 @@ pub fn in_mount_namespace(
 
 /// A small tmpfs that is unmounted on drop.
 #[derive(Debug)]
-pub struct SmallDisk<'a>(&'a Path);
+pub(crate) struct SmallDisk<'a>(&'a Path);
 
 impl<'a> SmallDisk<'a> {
     /// Mounts a tmpfs of `mebibytes` on the directory `at`.
-    pub fn mount(at: &'a Path, mebibytes: u32) -> Result<Self, Error> {
+    pub(crate) fn mount(at: &'a Path, mebibytes: u32) -> Result<Self, Error> {
         let size = format!("size={mebibytes}m");
         mount(Some("tmpfs"), at, Some("tmpfs"), MsFlags::empty(), Some(size.as_str()))
             .map_err(std::io::Error::from)?;
@@ -43,7 +43,7 @@ impl<'a> SmallDisk<'a> {
     }
 
     /// Remounts the file system read-only or writable.
-    pub fn set_read_only(&self, read_only: bool) -> Result<(), Error> {
+    pub(crate) fn set_read_only(&self, read_only: bool) -> Result<(), Error> {
         let mut flags = MsFlags::MS_REMOUNT;
         flags.set(MsFlags::MS_RDONLY, read_only);
         Ok(mount(None::<&str>, self.0, None::<&str>, flags, None::<&str>).map_err(std::io::Error::from)?)

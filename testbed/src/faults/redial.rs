@@ -33,7 +33,7 @@ const OTHER_SUBSCRIBERS: u32 = 50;
 
 /// A CPE with a wrong user name redials as soon as it is rejected. Its logins must be throttled, and other
 /// subscribers must still get in.
-pub fn endless(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn endless(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let others = fixture.plan(5, OTHER_SUBSCRIBERS);
     let plan = LoadGeneratorConfig { user: "mistyped".into(), ..fixture.plan(1, 1) };
@@ -67,7 +67,7 @@ pub fn endless(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
 }
 
 /// Checks that no new tunnel is assigned an ID in hold-down, which would make its LAC retry.
-pub fn waves(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn waves(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let mut plan = fixture.plan(TUNNELS, TUNNELS);
     (plan.lacs, plan.source, plan.many_sources) = (LACS, FIRST_LAC.into(), true);

@@ -17,7 +17,7 @@ const SESSIONS: u32 = 400;
 const TRAFFIC_DURATION: Duration = Duration::from_secs(4);
 
 /// Checks that 100 tunnels with traffic in both directions spread evenly over 4 shards.
-pub fn spread(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn spread(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let settings = Settings { shards: SHARDS, ..Settings::default() };
     let mut fixture = NodeFixture::start(setting, &settings)?;
     let plan =

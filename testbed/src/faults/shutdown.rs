@@ -24,7 +24,7 @@ const CALL_RATE: f64 = 40.0;
 const SETTLE: Duration = Duration::from_secs(70);
 
 /// SIGTERM at random moments while calls arrive.
-pub fn sigterm_storm(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn sigterm_storm(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut random = StdRng::seed_from_u64(setting.seed);
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let plan = fixture.plan(TUNNELS, SESSIONS + ROUNDS * CALLS);
@@ -72,7 +72,7 @@ fn expect_command(
 
 /// Checks that `holdfast disconnect TUNNEL` and `holdfast shutdown --disconnect` notify every subscriber and
 /// leave no session behind.
-pub fn disconnect(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(super) fn disconnect(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let plan = fixture.plan(TUNNELS, SESSIONS);
     let mut simulator = fixture.dial(&plan, SESSIONS)?;

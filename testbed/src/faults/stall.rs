@@ -23,7 +23,7 @@ const UNKNOWN: [u8; 8] = [0, 2, 0x12, 0x34, 0, 1, 0xff, 3];
 
 /// Freezes the node, sends datagrams and resumes it, three times. HELLOs sent during a stall are answered
 /// only when retransmitted.
-pub fn discards_backlog(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn discards_backlog(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let plan = fixture.plan(TUNNELS, SESSIONS);
     let mut simulator = fixture.dial(&plan, SESSIONS)?;

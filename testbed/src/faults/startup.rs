@@ -12,7 +12,7 @@ use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 
 /// Another process has bound the L2TP port.
-pub fn port_in_use(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn port_in_use(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let taken = UdpSocket::bind("127.0.0.1:0")?;
     let address = taken.local_addr()?;
     let settings = Settings { listen: Some(address), ..Settings::default() };
@@ -23,7 +23,7 @@ pub fn port_in_use(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Erro
 }
 
 /// Checks that core dumps are disabled, because the daemon's memory holds secrets.
-pub fn without_core_dumps(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn without_core_dumps(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let pid = fixture.node().daemon.pid().unwrap_or_default();
     let limits = std::fs::read_to_string(format!("/proc/{pid}/limits"))?;
@@ -37,7 +37,7 @@ pub fn without_core_dumps(setting: &ScenarioRunOptions) -> Result<ScenarioOutcom
 
 /// Starts a second node on the same data directory, then on the same port. Both must fail without disturbing
 /// the first.
-pub fn second_daemon(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn second_daemon(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut first = NodeFixture::start(setting, &Settings::default())?;
     let plan = first.plan(2, 20);
     let mut simulator = first.dial(&plan, 20)?;
@@ -55,7 +55,7 @@ pub fn second_daemon(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Er
 }
 
 /// The process lacks the capability to create a TUN device, or on some hosts the permission to open the driver.
-pub fn tun_denied(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn tun_denied(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let launcher: &[&str] = if nix::unistd::geteuid().is_root() {
         &["setpriv", "--bounding-set", "-net_admin", "--inh-caps", "-net_admin"]
     } else {
@@ -70,7 +70,7 @@ pub fn tun_denied(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error
 }
 
 /// `/dev/net/tun` does not exist.
-pub fn tun_missing(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
+pub(crate) fn tun_missing(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let hide = ["unshare", "--mount", "sh", "-c", "mount -t tmpfs none /dev/net && exec \"$@\"", "hide"];
     if !Path::new("/dev/net/tun").exists() {
         return without_tun(setting, &[], "/dev/net/tun is missing");

@@ -29,7 +29,7 @@ const INSTRUMENTATION: &[&str] = &[
 ];
 
 /// Builds the libFuzzer program and returns its path.
-pub fn build() -> Result<PathBuf, String> {
+pub(crate) fn build() -> Result<PathBuf, String> {
     install_missing(&[("g++", "g++")]).map_err(|error| error.to_string())?;
     let triple = host_triple()?;
     let mut command = toolchain::cargo();
@@ -46,7 +46,7 @@ pub fn build() -> Result<PathBuf, String> {
 }
 
 /// The command that fuzzes one target.
-pub fn command(program: &Path, target: Target, extent: FuzzBudget) -> Result<Command, String> {
+pub(super) fn command(program: &Path, target: Target, extent: FuzzBudget) -> Result<Command, String> {
     let [corpus, artifacts] = ["corpus", "artifacts"].map(|kind| directory().join(kind).join(target.name));
     let failed = |error| format!("{}: {error}", directory().display());
     fs::create_dir_all(&corpus).map_err(failed)?;

@@ -19,7 +19,12 @@ const PIECE_MAX: usize = 64;
 const EDGES: [u8; 8] = [0, 1, 2, 4, 0x7f, 0x80, 0xfe, 0xff];
 
 /// Runs the seeds and then mutations of them. Returns the number of runs, or the input that made the target panic.
-pub fn fuzz(target: Target, seeds: &[Vec<u8>], random_seed: u64, extent: FuzzBudget) -> Result<u64, Vec<u8>> {
+pub(crate) fn fuzz(
+    target: Target,
+    seeds: &[Vec<u8>],
+    random_seed: u64,
+    extent: FuzzBudget,
+) -> Result<u64, Vec<u8>> {
     let (mut random, start) = (StdRng::seed_from_u64(random_seed), Instant::now());
     let mutated = std::iter::repeat_with(|| mutated(seeds, target.longest, &mut random));
     let mut runs = 0;

@@ -7,7 +7,7 @@ use holdfast_host::toolchain;
 use super::targets::Target;
 
 /// Each line of `NAME.hex` is one seed, and so is each file in the directory `NAME`.
-pub fn of(target: Target) -> Result<Vec<Vec<u8>>, String> {
+pub(super) fn of(target: Target) -> Result<Vec<Vec<u8>>, String> {
     let directory = toolchain::workspace().join("testbed/fuzz/seeds").join(target.name);
     let path = directory.with_extension("hex");
     let mut seeds = Vec::new();

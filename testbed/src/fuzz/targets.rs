@@ -20,7 +20,7 @@ mod v3;
 
 /// A fuzz target, whose function must handle any input.
 #[derive(Clone, Copy, Debug)]
-pub struct Target {
+pub(crate) struct Target {
     pub name: &'static str,
     /// The length of the longest input, in bytes.
     pub longest: usize,
@@ -28,9 +28,9 @@ pub struct Target {
 }
 
 /// The environment variable that tells the libFuzzer program which target to run.
-pub const SELECTOR: &str = "HOLDFAST_FUZZ_TARGET";
+pub(crate) const SELECTOR: &str = "HOLDFAST_FUZZ_TARGET";
 
-pub const ALL: &[Target] = &[
+pub(crate) const ALL: &[Target] = &[
     target("control", 2048, control::run),
     target("avp", 1100, avp::run),
     target("tunnel", 2048, tunnel::run),
@@ -48,7 +48,7 @@ pub const ALL: &[Target] = &[
 ];
 
 /// The target with this name.
-pub fn find(name: &str) -> Option<Target> {
+pub(super) fn find(name: &str) -> Option<Target> {
     ALL.iter().find(|target| target.name == name).copied()
 }
 

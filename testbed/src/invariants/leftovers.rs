@@ -9,7 +9,7 @@ use crate::sim::{Machine, World};
 
 /// # Errors
 /// The first leaked resource.
-pub fn check(world: &World, pool: &[ipnet::Ipv4Net]) -> Result<(), Violation> {
+pub(crate) fn check(world: &World, pool: &[ipnet::Ipv4Net]) -> Result<(), Violation> {
     let members = world.members();
     let left = |machine: &Machine| {
         let process = machine.process().filter(|_| members.contains(NodeId::new(machine.id())))?;

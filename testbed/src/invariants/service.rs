@@ -13,7 +13,7 @@ use crate::sim::{Machine, World};
 ///
 /// # Errors
 /// Describes the LAC's state.
-pub fn new_calls(world: &World, lac: usize) -> Result<(), Violation> {
+pub(crate) fn new_calls(world: &World, lac: usize) -> Result<(), Violation> {
     let lac = &world.lacs()[lac];
     match lac.all_up() {
         true => Ok(()),
@@ -45,7 +45,7 @@ pub fn all_online(world: &World) -> Result<(), Violation> {
 ///
 /// # Errors
 /// The first site that does not.
-pub fn sites_up(world: &World) -> Result<(), Violation> {
+pub(crate) fn sites_up(world: &World) -> Result<(), Violation> {
     let mut lines = world.remote_lnss().iter().filter(|far| far.is_site_peer());
     match lines.find(|far| far.links_up() != 1) {
         None => Ok(()),
@@ -98,7 +98,7 @@ pub fn rows_match_subscribers(world: &World) -> Result<(), Violation> {
 ///
 /// # Errors
 /// A node with a pending request.
-pub fn no_pending_coa(world: &World) -> Result<(), Violation> {
+pub(crate) fn no_pending_coa(world: &World) -> Result<(), Violation> {
     let waits =
         |machine: &&Machine| machine.process().is_some_and(|process| process.pending_coa_requests() > 0);
     match world.machines().find(waits) {
@@ -118,7 +118,7 @@ pub fn no_pending_coa(world: &World) -> Result<(), Violation> {
 ///
 /// # Errors
 /// A session that has none.
-pub fn sessions_have_engines(world: &World) -> Result<(), Violation> {
+pub(crate) fn sessions_have_engines(world: &World) -> Result<(), Violation> {
     let mut processes = world.machines().filter_map(Machine::process);
     match processes.find_map(|process| process.unattended_session()) {
         None => Ok(()),

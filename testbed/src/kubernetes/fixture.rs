@@ -21,7 +21,7 @@ const PING_MS: u64 = 20;
 
 /// An installed chart with its network and subscribers.
 #[derive(Debug)]
-pub struct HelmChartFixture {
+pub(crate) struct HelmChartFixture {
     simulator: Simulator,
     pub release: HelmRelease,
     pub destroy: Option<String>,
@@ -45,14 +45,18 @@ pub struct OperationResult {
 
 impl OperationResult {
     /// Whether no session was lost or renegotiated. A traffic gap is allowed.
-    pub fn is_undisturbed(&self) -> bool {
+    pub(crate) fn is_undisturbed(&self) -> bool {
         self.lost == 0 && self.renegotiated == 0
     }
 }
 
 impl HelmChartFixture {
     /// Installs the chart and has all subscribers dial in.
-    pub fn open(mut release: HelmRelease, access: &KubernetesAccessOptions, sessions: u32) -> Result<Self> {
+    pub(super) fn open(
+        mut release: HelmRelease,
+        access: &KubernetesAccessOptions,
+        sessions: u32,
+    ) -> Result<Self> {
         let nodes: Vec<_> = release.nodes.values().copied().collect();
         let outside = IspNetwork::build(&access.router, &nodes)?;
         let start = Instant::now();
@@ -97,7 +101,7 @@ impl HelmChartFixture {
     }
 
     /// Runs an operation and records its effect on the subscribers.
-    pub fn measure(&mut self, what: &str, action: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+    pub(crate) fn measure(&mut self, what: &str, action: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let start = Instant::now();
         self.simulator.request(&Command::Mark).map_err(Error::unmet)?;
         action(self)?;
@@ -121,7 +125,7 @@ impl HelmChartFixture {
     }
 
     /// Tears the fixture down and returns the results of all operations.
-    pub fn close(mut self) -> Vec<OperationResult> {
+    pub(super) fn close(mut self) -> Vec<OperationResult> {
         std::mem::take(&mut self.seen)
     }
 }

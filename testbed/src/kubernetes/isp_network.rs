@@ -14,16 +14,16 @@ use holdfast_lab::process::ProcessGroup;
 use nix::sys::signal::Signal;
 
 /// The address that LACs dial.
-pub const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+pub(crate) const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 /// The first LAC, and a host in the core.
-pub const LAC: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
-pub const CORE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
+pub(super) const LAC: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
+pub(crate) const CORE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
 /// Number of LACs. They have consecutive addresses.
-pub const LACS: u16 = 4;
+pub(super) const LACS: u16 = 4;
 
 /// The router's BIRD and the LAC and core namespaces.
 #[derive(Debug)]
-pub struct IspNetwork {
+pub(crate) struct IspNetwork {
     bird: ProcessGroup,
     pub lac: Namespace,
     _core: Namespace,
@@ -35,7 +35,7 @@ pub struct IspNetwork {
 impl IspNetwork {
     /// Sets up the network. For `router`, see [`super::KubernetesAccessOptions`]. `nodes` are the members'
     /// BGP addresses.
-    pub fn build(router: &str, nodes: &[Ipv4Addr]) -> Result<Self> {
+    pub(crate) fn build(router: &str, nodes: &[Ipv4Addr]) -> Result<Self> {
         let own = own_address(router, nodes)?;
         let lac = Namespace::create("lac")?;
         let core = Namespace::create("core")?;
@@ -108,7 +108,7 @@ fn bird_config(own: Ipv4Addr, nodes: &[Ipv4Addr]) -> String {
 }
 
 /// Builds a command that runs on the router. `words` are separated by spaces.
-pub fn command(router: &str, words: &str) -> Command {
+pub(super) fn command(router: &str, words: &str) -> Command {
     let mut words = router.split_whitespace().chain(words.split_whitespace());
     let mut command = Command::new(Path::new(words.next().unwrap_or("true")));
     command.args(words);

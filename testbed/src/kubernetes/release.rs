@@ -21,7 +21,7 @@ use super::{KubernetesAccessOptions, LABEL};
 
 /// Each run uses its own namespace, because Kubernetes takes minutes to delete one.
 const NAMESPACE_PREFIX: &str = "holdfast-test-";
-pub const NAME: &str = "lns";
+pub(crate) const NAME: &str = "lns";
 /// How long the members may take to reach the expected state after an operation.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -31,12 +31,12 @@ const OTHER_RACK: &str = "10.99.0.1";
 /// The image of the previous release, which goes with that release's chart.
 const PREVIOUS_TAG: &str = "previous";
 
-pub const PASSWORD: &str = "of all subscribers";
-pub const SECRET: &str = "of the tunnels";
+pub(crate) const PASSWORD: &str = "of all subscribers";
+pub(crate) const SECRET: &str = "of the tunnels";
 
 /// An installation of the chart in its own namespace.
 #[derive(Debug)]
-pub struct HelmRelease {
+pub(crate) struct HelmRelease {
     context: String,
     namespace: String,
     programs: PathBuf,
@@ -55,7 +55,7 @@ impl HelmRelease {
     /// Loads the binary onto the nodes as the images `holdfast:test-1` and `holdfast:test-2`, and creates the
     /// namespace. If `previous` gives the previous release's binary, it is loaded too, and [`Self::install`]
     /// installs that release.
-    pub fn prepare(
+    pub(super) fn prepare(
         context: &str,
         access: &KubernetesAccessOptions,
         program: &Path,
@@ -100,7 +100,7 @@ impl HelmRelease {
     }
 
     /// Fails at once on a Kubernetes cluster that is too small, where a pod would stay pending until the timeout.
-    pub fn expect_nodes(&self, needed: usize) -> Result<()> {
+    pub(crate) fn expect_nodes(&self, needed: usize) -> Result<()> {
         let found = self.labelled_nodes()?.len();
         expect_that(found >= needed, || {
             format!("the context {} needs {needed} nodes labelled {LABEL}, but has {found}", self.context)
@@ -136,7 +136,7 @@ impl HelmRelease {
     }
 
     /// Runs `helm install` with the values that a user must set. `router` is the nodes' BGP neighbour.
-    pub fn install(&mut self, router: Ipv4Addr) -> Result<()> {
+    pub(crate) fn install(&mut self, router: Ipv4Addr) -> Result<()> {
         let (key, value) = LABEL.split_once('=').expect("a label has a value");
         self.values = json!({
             "image": { "tag": self.first_tag },
@@ -160,20 +160,20 @@ impl HelmRelease {
     }
 
     /// `helm upgrade` with values changed by `change`.
-    pub fn upgrade(&mut self, change: impl FnOnce(&mut Value)) -> Result<()> {
+    pub(crate) fn upgrade(&mut self, change: impl FnOnce(&mut Value)) -> Result<()> {
         self.previous = self.values.clone();
         change(&mut self.values);
         self.helm("upgrade")
     }
 
     /// Rolls back to the previous revision.
-    pub fn roll_back(&mut self) -> Result<()> {
+    pub(crate) fn roll_back(&mut self) -> Result<()> {
         self.values = self.previous.clone();
         run(self.helm_command("rollback").args(["--wait", "--timeout=10m"])).map(drop)
     }
 
     /// Runs `helm test`, which dials the anycast address from inside the cluster and pings the core.
-    pub fn test(&self) -> Result<()> {
+    pub(super) fn test(&self) -> Result<()> {
         run(self.helm_command("test").arg("--logs")).map(drop)
     }
 
@@ -207,7 +207,7 @@ impl HelmRelease {
     }
 
     /// kubectl in the release's namespace.
-    pub fn kubectl(&self, arguments: &[&str]) -> Result<String> {
+    pub(crate) fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         run(self
             .program("kubectl")
             .args(["--context", &self.context, "--namespace", &self.namespace])
@@ -219,7 +219,7 @@ impl HelmRelease {
     }
 
     /// The node that a member's pod is on.
-    pub fn node_of(&self, member: u8) -> Result<String> {
+    pub(crate) fn node_of(&self, member: u8) -> Result<String> {
         let pod = pod(member);
         self.kubectl(&["get", "pod", &pod, "--output=jsonpath={.spec.nodeName}"])
     }
@@ -234,7 +234,12 @@ impl HelmRelease {
 
     /// Waits until the output of `command` on a member satisfies `condition`. The kubelets need a minute or two
     /// to deliver a new configuration.
-    pub fn wait_for(&self, member: u8, command: &[&str], condition: impl Fn(&Value) -> bool) -> Result<()> {
+    pub(crate) fn wait_for(
+        &self,
+        member: u8,
+        command: &[&str],
+        condition: impl Fn(&Value) -> bool,
+    ) -> Result<()> {
         let (what, observe) =
             (format!("{command:?} on member {member}"), || Result::Ok(self.run_cli(member, command)));
         match wait::wait_for(&what, SETTLE_TIMEOUT, observe, |output| output.as_ref().is_ok_and(&condition)) {
@@ -247,7 +252,7 @@ impl HelmRelease {
 
     /// Waits until the cluster has exactly `members` live voters, and all own tunnel groups except the
     /// `witness`, which only votes.
-    pub fn settle_with(&self, members: u8, witness: Option<u8>) -> Result<()> {
+    pub(crate) fn settle_with(&self, members: u8, witness: Option<u8>) -> Result<()> {
         self.wait_for(1, &["cluster", "status"], |status| {
             let nodes = status["nodes"].as_array().map_or(&[][..], Vec::as_slice);
             let is_healthy = |node: &Value| {
@@ -260,7 +265,7 @@ impl HelmRelease {
     }
 
     /// Like [`Self::settle_with`], without a witness.
-    pub fn settle(&self, members: u8) -> Result<()> {
+    pub(super) fn settle(&self, members: u8) -> Result<()> {
         self.settle_with(members, None)
     }
 }
@@ -272,6 +277,6 @@ impl Drop for HelmRelease {
 }
 
 /// Returns a member's pod name. Member IDs start at 1.
-pub fn pod(member: u8) -> String {
+pub(crate) fn pod(member: u8) -> String {
     format!("{NAME}-{}", member - 1)
 }

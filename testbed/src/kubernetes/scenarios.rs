@@ -14,14 +14,14 @@ use super::release::{HelmRelease, pod};
 
 /// A scenario's name, description and entry point.
 #[derive(Debug)]
-pub struct Scenario {
+pub(crate) struct Scenario {
     pub name: &'static str,
     pub about: &'static str,
     pub play: fn(&mut HelmChartFixture) -> Result<()>,
 }
 
 /// All scenarios, in an order in which they can run on one installation.
-pub const ALL: &[Scenario] = &[
+pub(crate) const ALL: &[Scenario] = &[
     Scenario {
         name: "call",
         about: "`helm test` places a call from inside the cluster",
@@ -58,7 +58,7 @@ pub const ALL: &[Scenario] = &[
 ];
 
 /// Returns the named scenarios, or all of them if `names` is empty.
-pub fn named(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, String> {
+pub(crate) fn named(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, String> {
     let find = |name: &String| {
         let scenario = ALL.iter().find(|scenario| scenario.name == *name);
         scenario.ok_or_else(|| format!("unknown scenario {name}; see --list"))
@@ -70,7 +70,7 @@ pub fn named(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, St
 }
 
 /// Upgrades an installation of the previous release, rolls it back, upgrades it again and finalizes the upgrade.
-pub fn upgrade_from_previous_release(fixture: &mut HelmChartFixture) -> Result<()> {
+pub(crate) fn upgrade_from_previous_release(fixture: &mut HelmChartFixture) -> Result<()> {
     let upgrade = |fixture: &mut HelmChartFixture| {
         fixture.release.upgrade(|values| values["image"]["tag"] = "test-1".into())?;
         fixture.release.settle(3)

@@ -26,7 +26,7 @@ const LACS: u16 = 4;
 
 /// Parameters of a restart scenario.
 #[derive(Clone, Debug)]
-pub struct RestartParams {
+pub(crate) struct RestartParams {
     /// The `holdfast` program.
     pub program: PathBuf,
     /// The `holdfast-testbed` binary, to run the simulator as a process. If `None`, the simulator is a
@@ -55,7 +55,7 @@ pub enum Error {
 
 /// The node, the simulator and the statistics of a running scenario.
 #[derive(Debug)]
-pub struct RestartFixture {
+pub(crate) struct RestartFixture {
     node: NodeUnderTest,
     pub simulator: Simulator,
     pub rng: StdRng,
@@ -67,7 +67,7 @@ pub struct RestartFixture {
 
 impl RestartFixture {
     /// Starts the node and establishes the sessions; `extra` more subscribers stay idle.
-    pub fn open(setting: &RestartParams, extra: u32) -> Result<Self, Error> {
+    pub(super) fn open(setting: &RestartParams, extra: u32) -> Result<Self, Error> {
         let mut node = NodeUnderTest::new(&setting.program)?;
         node.daemon.start()?;
         let plan = LoadGeneratorConfig {
@@ -101,11 +101,11 @@ impl RestartFixture {
     }
 
     /// Returns the node's PID.
-    pub fn pid(&self) -> u32 {
+    pub(super) fn pid(&self) -> u32 {
         self.node.daemon.pid().expect("a scenario queries the node only while it runs")
     }
 
-    pub fn kill(&mut self) -> Result<(), Error> {
+    pub(super) fn kill(&mut self) -> Result<(), Error> {
         self.node.daemon.kill()?;
         self.kills += 1;
         Ok(())
@@ -113,7 +113,7 @@ impl RestartFixture {
 
     /// Waits for the simulator's trigger to kill the node. On timeout, counts a missed trigger and kills the
     /// node directly.
-    pub fn await_kill(&mut self, within: Duration) -> Result<(), Error> {
+    pub(crate) fn await_kill(&mut self, within: Duration) -> Result<(), Error> {
         if self.node.daemon.wait_gone(within) {
             self.kills += 1;
             return Ok(());
@@ -124,7 +124,7 @@ impl RestartFixture {
     }
 
     /// Starts the node again and waits until it listens.
-    pub fn start(&mut self) -> Result<(), Error> {
+    pub(super) fn start(&mut self) -> Result<(), Error> {
         self.prepare()?;
         let start = Instant::now();
         self.node.daemon.start()?;
@@ -133,7 +133,7 @@ impl RestartFixture {
     }
 
     /// Restarts the node without waiting, so that the next kill may hit its startup.
-    pub fn spawn(&mut self) -> Result<(), Error> {
+    pub(super) fn spawn(&mut self) -> Result<(), Error> {
         self.prepare()?;
         Ok(self.node.daemon.spawn()?)
     }
@@ -147,12 +147,12 @@ impl RestartFixture {
     }
 
     /// Waits for a random time up to `longest`.
-    pub fn sleep(&mut self, longest: Duration) {
+    pub(crate) fn sleep(&mut self, longest: Duration) {
         std::thread::sleep(longest.mul_f64(self.rng.random()));
     }
 
     /// Waits until the node has acknowledged overdue messages, so that no LAC times out.
-    pub fn wait_for_acknowledgements(&mut self) -> Result<(), Error> {
+    pub(crate) fn wait_for_acknowledgements(&mut self) -> Result<(), Error> {
         self.simulator.wait_until("an acknowledgement", CHECK_TIMEOUT, |report| {
             report.longest_unacknowledged_ms < MAX_UNACKNOWLEDGED_MS
         })?;
@@ -160,7 +160,7 @@ impl RestartFixture {
     }
 
     /// Waits until no call setup is in progress. Returns `false` on timeout.
-    pub fn wait_for_setups(&mut self) -> Result<bool, Error> {
+    pub(crate) fn wait_for_setups(&mut self) -> Result<bool, Error> {
         match self
             .simulator
             .wait_until("call setup to finish", SETTLE_TIMEOUT, |report| report.sessions_pending == 0)
@@ -172,7 +172,7 @@ impl RestartFixture {
     }
 
     /// Runs a liveness check and returns the result. Preserves the node's directory on failure.
-    pub fn finish(mut self, scenario: &str, setting: &RestartParams) -> Result<RestartResult, Error> {
+    pub(super) fn finish(mut self, scenario: &str, setting: &RestartParams) -> Result<RestartResult, Error> {
         self.wait_for_setups()?;
         let checked = self.simulator.check(CHECK_TIMEOUT)?;
         let report = self.simulator.report()?;

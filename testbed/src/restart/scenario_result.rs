@@ -8,7 +8,7 @@ use serde::Serialize;
 
 /// The outcome of one scenario.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct RestartResult {
+pub(crate) struct RestartResult {
     pub scenario: String,
     pub seed: u64,
     pub kills: u32,
@@ -43,12 +43,12 @@ pub struct RestartResult {
 
 impl RestartResult {
     /// Returns whether there were no violations.
-    pub fn passed(&self) -> bool {
+    pub(crate) fn passed(&self) -> bool {
         self.violations().is_empty()
     }
 
     /// Describes each kind of violation that occurred.
-    pub fn violations(&self) -> Vec<String> {
+    pub(crate) fn violations(&self) -> Vec<String> {
         [
             (self.sessions_lost, "established sessions lost"),
             (self.sessions_renegotiated, "sessions renegotiated"),

@@ -26,7 +26,7 @@ const LONG_DOWNTIME_EVERY: u32 = 10;
 
 /// Kills the node `setting.rounds` times while it has `setting.sessions` sessions on `setting.tunnels`
 /// tunnels and new calls arrive.
-pub fn restart_storm(setting: &RestartParams) -> Result<RestartResult, Error> {
+pub(crate) fn restart_storm(setting: &RestartParams) -> Result<RestartResult, Error> {
     let mut fixture = RestartFixture::open(setting, EXTRA_SUBSCRIBERS)?;
     for round in 0..setting.rounds {
         fixture.simulator.dial_paced(CALLS, CALL_RATE)?;

@@ -19,7 +19,7 @@ const FEW_CALLS: u32 = 40;
 
 /// The point at which the node is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KillPoint {
+pub(crate) enum KillPoint {
     /// A burst of messages has been sent, and few or none are acknowledged.
     Unacknowledged,
     /// A HELLO has just been acknowledged.
@@ -46,7 +46,7 @@ impl KillPoint {
 }
 
 /// Kills the node at `moment` `setting.rounds` times; between the rounds the calls come up and end again.
-pub fn run_timed_kills(moment: KillPoint, setting: &RestartParams) -> Result<RestartResult, Error> {
+pub(crate) fn run_timed_kills(moment: KillPoint, setting: &RestartParams) -> Result<RestartResult, Error> {
     let mut fixture = RestartFixture::open(setting, EXTRA_SUBSCRIBERS)?;
     for round in 0..setting.rounds {
         match moment {

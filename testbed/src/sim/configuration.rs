@@ -12,43 +12,43 @@ use super::setup::SimulationParams;
 use super::{lac, remote_lns};
 
 /// The secret of both RADIUS servers.
-pub const RADIUS_SECRET: &str = "known to both the client and the server";
+pub(crate) const RADIUS_SECRET: &str = "known to both the client and the server";
 
 /// The secret of the LACs that use L2TPv3 with digests.
-pub const TUNNEL_SECRET: &str = "known to both ends of the tunnel";
+pub(crate) const TUNNEL_SECRET: &str = "known to both ends of the tunnel";
 
 /// The quota of each LAC's sixth subscriber, in a run with quotas.
-pub const QUOTA_BYTES: u32 = 20_000;
+pub(crate) const QUOTA_BYTES: u32 = 20_000;
 
 /// The VRF of each LAC's fifth subscriber, in a run with VRFs. Its pool has the same addresses as the default one.
-pub const VRF: VrfId = VrfId(7);
+pub(crate) const VRF: VrfId = VrfId(7);
 
 /// A user's name is a number, with the index of the LAC above the low byte and that of the subscriber in it.
-pub fn user_number(user: &[u8]) -> Option<u32> {
+pub(crate) fn user_number(user: &[u8]) -> Option<u32> {
     str::from_utf8(user).ok()?.parse().ok()
 }
 
-pub fn has_quota(user: &[u8]) -> bool {
+pub(crate) fn has_quota(user: &[u8]) -> bool {
     user_number(user).is_some_and(|number| number & 0xff == 5)
 }
 
 /// The VRF to which the configuration assigns a user.
-pub fn vrf_of(setup: &SimulationParams, user: u32) -> VrfId {
+pub(crate) fn vrf_of(setup: &SimulationParams, user: u32) -> VrfId {
     let is_switched = setup.switching && user >> 8 == 0;
     if setup.vrfs && user & 0xff == 4 && !is_switched { VRF } else { VrfId::DEFAULT }
 }
 
 /// Whether RADIUS authenticates the subscriber, in a run that has RADIUS servers.
-pub fn is_radius_user(user: &[u8]) -> bool {
+pub(crate) fn is_radius_user(user: &[u8]) -> bool {
     user.last().is_some_and(|last| last % 2 == 1)
 }
 
 /// The address of a LAC's first subscriber, in a run with backup lines.
-pub fn shared_address(lac: usize) -> Ipv4Addr {
+pub(crate) fn shared_address(lac: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 1, 0, 1 + lac as u8 / 3)
 }
 
-pub fn for_setup(setup: &SimulationParams) -> Config {
+pub(crate) fn for_setup(setup: &SimulationParams) -> Config {
     let prefixes: Vec<String> = setup.pool.iter().map(ToString::to_string).collect();
     let mut text = format!(
         r#"

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[derive(Debug)]
-pub struct EventQueue<T> {
+pub(crate) struct EventQueue<T> {
     entries: BTreeMap<(Duration, u64), T>,
     next: u64,
 }
@@ -16,13 +16,13 @@ impl<T> Default for EventQueue<T> {
 }
 
 impl<T> EventQueue<T> {
-    pub fn schedule(&mut self, time: Duration, what: T) {
+    pub(super) fn schedule(&mut self, time: Duration, what: T) {
         self.entries.insert((time, self.next), what);
         self.next += 1;
     }
 
     /// Removes and returns the next event, unless it is later than `end`.
-    pub fn pop_until(&mut self, end: Duration) -> Option<(Duration, T)> {
+    pub(crate) fn pop_until(&mut self, end: Duration) -> Option<(Duration, T)> {
         let entry = self.entries.first_entry()?;
         let (time, _) = *entry.key();
         (time <= end).then(|| (time, entry.remove()))

@@ -13,7 +13,7 @@ use holdfast_protocol::{Connection, SessionId, TunnelId};
 use super::obstacles::Peer;
 
 /// Identifies one tunnel of a LAC, from its SCCRQ on. Unlike tunnel IDs, these numbers are never reused.
-pub type TunnelSerial = u64;
+pub(crate) type TunnelSerial = u64;
 
 /// Identifies one call of a LAC. Never reused.
 pub type CallNumber = u32;

@@ -12,7 +12,8 @@ use super::world::{MembershipCommand, OperatorCommand, World};
 const WALL_CLOCK_MAX: Duration = Duration::from_secs(4_100_000_000);
 
 /// Minimum and maximum time for BFD to detect a dead link.
-pub const BFD_DETECTION_TIME: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(400));
+pub(crate) const BFD_DETECTION_TIME: (Duration, Duration) =
+    (Duration::from_millis(100), Duration::from_millis(400));
 
 /// Maximum number of voters when the cluster grows.
 const VOTERS_MAX: usize = 5;
@@ -117,7 +118,7 @@ pub enum Fault {
 
 impl Fault {
     /// Returns how long the fault may disrupt the whole cluster.
-    pub fn lasts(&self) -> Duration {
+    pub(crate) fn lasts(&self) -> Duration {
         match self {
             Self::Crash { duration, .. }
             | Self::CrashAll { duration, .. }
@@ -143,7 +144,7 @@ impl Fault {
     }
 
     /// Whether the fault breaks a connection between members.
-    pub fn separates_members(&self) -> bool {
+    pub(crate) fn separates_members(&self) -> bool {
         match self {
             Self::Partition { paths, .. } | Self::BlockStreams { paths, .. } => {
                 matches!(paths.first(), Some((NetworkHost::Node(_), NetworkHost::Node(_))))
@@ -154,7 +155,7 @@ impl Fault {
 
     /// Chooses the next fault at random. The match has one arm per kind, and the size of its range is the
     /// kind's weight.
-    pub fn draw(rng: &mut SimRng, world: &World) -> Self {
+    pub(crate) fn draw(rng: &mut SimRng, world: &World) -> Self {
         let in_service = world.machines().filter(|machine| !machine.is_retired());
         let nodes: Vec<u64> = in_service.map(|machine| machine.id()).collect();
         let any = rng.pick(&nodes).expect("there are nodes");

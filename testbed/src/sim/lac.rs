@@ -86,7 +86,7 @@ pub struct Lac {
 }
 
 /// Returns the source address of a LAC.
-pub fn address(number: usize) -> SocketAddr {
+pub(super) fn address(number: usize) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::from(0xc633_6400 + number as u32), 1701))
 }
 
@@ -138,7 +138,7 @@ impl Lac {
     }
 
     /// Stops the random actions, such as hang-ups.
-    pub fn stop_random_actions(&mut self) {
+    pub(crate) fn stop_random_actions(&mut self) {
         self.action_at = None;
     }
 
@@ -149,7 +149,7 @@ impl Lac {
     }
 
     /// Closes the tunnel, and opens no other.
-    pub fn leave(&mut self, now: Duration) {
+    pub(crate) fn leave(&mut self, now: Duration) {
         self.has_left = true;
         self.line.connection.close(now, ResultCode::new(6));
         self.end_tunnel(now, LossReason::Intended);
@@ -157,7 +157,7 @@ impl Lac {
     }
 
     /// How much longer than RFC 2661's 31 seconds this LAC retransmits.
-    pub fn extra_retransmission_time(&self) -> Duration {
+    pub(crate) fn extra_retransmission_time(&self) -> Duration {
         self.vendor.waits().sum::<Duration>().saturating_sub(VendorProfile::RFC_2661.waits().sum())
     }
 
@@ -165,7 +165,7 @@ impl Lac {
         self.line.calls.values().map(|call| call.serial)
     }
 
-    pub fn subscribers_up(&self) -> usize {
+    pub(crate) fn subscribers_up(&self) -> usize {
         self.line.calls.values().filter(|call| call.client.is_up()).count()
     }
 
@@ -177,7 +177,7 @@ impl Lac {
     }
 
     /// Describes the state of the tunnel and its calls for a failure report.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let calls: Vec<_> =
             self.line.calls.values().map(|call| (call.serial & 0xff_ffff, call.client.is_up())).collect();
         format!(
@@ -300,7 +300,7 @@ impl Lac {
     }
 
     /// Removes and returns the datagrams for the LNS.
-    pub fn take_out(&mut self) -> Vec<Vec<u8>> {
+    pub(crate) fn take_out(&mut self) -> Vec<Vec<u8>> {
         let out = std::mem::take(&mut self.out);
         match &mut self.v3 {
             Some(v3) => out.iter().filter_map(|datagram| v3.outgoing(datagram)).collect(),
@@ -308,7 +308,7 @@ impl Lac {
         }
     }
 
-    pub fn take_facts(&mut self) -> Vec<ObservedEvent> {
+    pub(crate) fn take_facts(&mut self) -> Vec<ObservedEvent> {
         std::mem::take(&mut self.events)
     }
 
@@ -346,7 +346,7 @@ impl Lac {
     }
 
     /// Sends an LCP echo for every subscriber, and performs one random action.
-    pub fn send_burst(&mut self, now: Duration) {
+    pub(crate) fn send_burst(&mut self, now: Duration) {
         if self.action_at.is_some() {
             self.line.calls.values_mut().for_each(|call| call.client.send_echo());
             self.do_random_action(now);

@@ -29,7 +29,7 @@ pub enum LossDirection {
 
 /// One failure of a link.
 #[derive(Clone, Copy, Debug)]
-pub struct LinkFailure {
+pub(crate) struct LinkFailure {
     pub lost: LossDirection,
     pub duration: Duration,
     /// Time until BFD detects the failure.
@@ -50,23 +50,23 @@ struct LinkFailureState {
 
 /// A period without routes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RouteOutage {
+pub(crate) struct RouteOutage {
     pub from: Duration,
     pub until: Duration,
 }
 
 impl RouteOutage {
-    pub fn is_over(self, now: Duration) -> bool {
+    pub(crate) fn is_over(self, now: Duration) -> bool {
         self.until <= now
     }
 }
 
 /// Failure state of all router links, by node and side.
 #[derive(Debug, Default)]
-pub struct RouterLinks(BTreeMap<(u64, UplinkNetwork), LinkFailureState>);
+pub(crate) struct RouterLinks(BTreeMap<(u64, UplinkNetwork), LinkFailureState>);
 
 impl RouterLinks {
-    pub fn fail(&mut self, now: Duration, node: u64, side: UplinkNetwork, failure: LinkFailure) {
+    pub(crate) fn fail(&mut self, now: Duration, node: u64, side: UplinkNetwork, failure: LinkFailure) {
         let link = self.0.entry((node, side)).or_default();
         let end = now + failure.duration;
         if failure.lost != LossDirection::FromNode {
@@ -82,7 +82,7 @@ impl RouterLinks {
     }
 
     /// Repairs all links.
-    pub fn heal(&mut self, now: Duration) {
+    pub(crate) fn heal(&mut self, now: Duration) {
         for link in self.0.values_mut() {
             (link.rx_down_until, link.tx_down_until) = (Duration::ZERO, Duration::ZERO);
             link.gaps.retain(|gap| gap.from < now);
@@ -91,14 +91,14 @@ impl RouterLinks {
     }
 
     /// Returns the current or most recent period without routes.
-    pub fn last_gap(&self, now: Duration, node: u64, side: UplinkNetwork) -> Option<RouteOutage> {
+    pub(crate) fn last_gap(&self, now: Duration, node: u64, side: UplinkNetwork) -> Option<RouteOutage> {
         let gaps = &self.0.get(&(node, side))?.gaps;
         gaps.iter().rev().find(|gap| gap.from <= now).copied()
     }
 
     /// Returns the start of the latest route outage. Outages that are at most `pause` apart are treated as
     /// one.
-    pub fn outage_start(
+    pub(crate) fn outage_start(
         &self,
         now: Duration,
         node: u64,
@@ -115,22 +115,22 @@ impl RouterLinks {
     }
 
     /// Whether the node and the router have routes to each other.
-    pub fn has_routes(&self, now: Duration, node: u64, side: UplinkNetwork) -> bool {
+    pub(crate) fn has_routes(&self, now: Duration, node: u64, side: UplinkNetwork) -> bool {
         self.last_gap(now, node, side).is_none_or(|gap| gap.is_over(now))
     }
 
-    pub fn carries_to_node(&self, now: Duration, node: u64, side: UplinkNetwork) -> bool {
+    pub(crate) fn carries_to_node(&self, now: Duration, node: u64, side: UplinkNetwork) -> bool {
         let link = self.0.get(&(node, side));
         link.is_none_or(|link| link.rx_down_until <= now && self.has_routes(now, node, side))
     }
 
-    pub fn carries_from_node(&self, now: Duration, node: u64, side: UplinkNetwork) -> bool {
+    pub(crate) fn carries_from_node(&self, now: Duration, node: u64, side: UplinkNetwork) -> bool {
         let link = self.0.get(&(node, side));
         link.is_none_or(|link| link.tx_down_until <= now && self.has_routes(now, node, side))
     }
 
     /// Returns when the last scheduled route outage ends.
-    pub fn restored_at(&self) -> Duration {
+    pub(crate) fn restored_at(&self) -> Duration {
         let ends = self.0.values().filter_map(|link| Some(link.gaps.last()?.until));
         ends.max().unwrap_or_default()
     }

@@ -20,7 +20,7 @@ pub enum NetworkHost {
 
 /// The network between the nodes, and between nodes and LACs.
 #[derive(Debug)]
-pub struct Network {
+pub(crate) struct Network {
     inside: NetworkConditions,
     outside: NetworkConditions,
     /// Blocked paths by (source, destination), each with the time at which it recovers.
@@ -39,7 +39,7 @@ pub struct Network {
 }
 
 impl Network {
-    pub fn new(inside: NetworkConditions, outside: NetworkConditions, rng: SimRng) -> Self {
+    pub(super) fn new(inside: NetworkConditions, outside: NetworkConditions, rng: SimRng) -> Self {
         Self {
             inside,
             outside,
@@ -53,35 +53,35 @@ impl Network {
         }
     }
 
-    pub fn digest(&self) -> u64 {
+    pub(super) fn digest(&self) -> u64 {
         self.digest
     }
 
     /// Every packet between nodes takes this much longer from now on.
-    pub fn set_distance(&mut self, distance: Duration) {
+    pub(crate) fn set_distance(&mut self, distance: Duration) {
         self.extra_delay = distance;
     }
 
     /// Blocks all traffic from `from` to `to` until `until`.
-    pub fn cut(&mut self, from: NetworkHost, to: NetworkHost, until: Duration) {
+    pub(crate) fn cut(&mut self, from: NetworkHost, to: NetworkHost, until: Duration) {
         let end = self.blocked.entry((from, to)).or_default();
         *end = until.max(*end);
     }
 
     /// Blocks datagrams, but not streams, from `from` to `to` until `until`.
-    pub fn cut_datagrams(&mut self, from: NetworkHost, to: NetworkHost, until: Duration) {
+    pub(crate) fn cut_datagrams(&mut self, from: NetworkHost, to: NetworkHost, until: Duration) {
         let end = self.without_datagrams.entry((from, to)).or_default();
         *end = until.max(*end);
     }
 
     /// Blocks streams, but not datagrams, from `from` to `to` until `until`.
-    pub fn cut_streams(&mut self, from: NetworkHost, to: NetworkHost, until: Duration) {
+    pub(crate) fn cut_streams(&mut self, from: NetworkHost, to: NetworkHost, until: Duration) {
         let end = self.without_streams.entry((from, to)).or_default();
         *end = until.max(*end);
     }
 
     /// Whether the streams between two nodes work in both directions.
-    pub fn connects(&self, now: Duration, one: u64, other: u64) -> bool {
+    pub(crate) fn connects(&self, now: Duration, one: u64, other: u64) -> bool {
         let (one, other) = (NetworkHost::Node(one), NetworkHost::Node(other));
         let ends = [&self.blocked, &self.without_streams]
             .map(|cut| cut.get(&(one, other)).max(cut.get(&(other, one))));
@@ -89,12 +89,12 @@ impl Network {
     }
 
     /// Whether no packet of one node reaches the other.
-    pub fn is_cut(&self, now: Duration, from: u64, to: u64) -> bool {
+    pub(crate) fn is_cut(&self, now: Duration, from: u64, to: u64) -> bool {
         self.blocked.get(&(NetworkHost::Node(from), NetworkHost::Node(to))).is_some_and(|until| now < *until)
     }
 
     /// Returns when the last block between two endpoints ends, in either direction.
-    pub fn restored_at(&self, one: NetworkHost, other: NetworkHost) -> Duration {
+    pub(crate) fn restored_at(&self, one: NetworkHost, other: NetworkHost) -> Duration {
         let cuts = [&self.blocked, &self.without_datagrams, &self.without_streams];
         let ends = cuts.iter().flat_map(|cut| [cut.get(&(one, other)), cut.get(&(other, one))]);
         ends.flatten().max().copied().unwrap_or_default()
@@ -102,7 +102,7 @@ impl Network {
 
     /// Ends all partitions, loss, duplication and reordering. A partition that is about to end runs its course,
     /// because the data that its streams hold back is already scheduled for that time.
-    pub fn heal(&mut self, now: Duration) {
+    pub(crate) fn heal(&mut self, now: Duration) {
         for cuts in [&mut self.blocked, &mut self.without_streams] {
             cuts.retain(|_, until| (now..now + STREAM_TIMEOUT).contains(until));
         }
@@ -113,12 +113,12 @@ impl Network {
     }
 
     /// Changes the router's ECMP hash, which moves about half of the flows.
-    pub fn shuffle(&mut self) {
+    pub(crate) fn shuffle(&mut self) {
         self.rehashes += 1;
     }
 
     /// Returns the announcing node to which ECMP sends a LAC's flow.
-    pub fn route(&self, lac: usize, announcing: &[u64]) -> Option<u64> {
+    pub(super) fn route(&self, lac: usize, announcing: &[u64]) -> Option<u64> {
         let mut best = None;
         for node in announcing {
             let weight = fnv(&[lac as u64, *node, self.rehashes].map(u64::to_be_bytes).concat(), 7);
@@ -129,7 +129,7 @@ impl Network {
 
     /// Sends a packet, and returns the delay of each copy that arrives. Nodes use streams for everything but
     /// one copy of each heartbeat. On a stream, packet loss only adds delay.
-    pub fn send(
+    pub(super) fn send(
         &mut self,
         now: Duration,
         from: NetworkHost,

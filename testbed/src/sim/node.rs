@@ -14,10 +14,11 @@ mod radius;
 mod reachability;
 mod reclaim;
 mod table;
-pub mod trunks;
+pub(crate) mod trunks;
 mod wire;
 
-pub use machine::{CrashKind, Machine, ProcessInput};
-pub use process::{Process, ProcessOutput};
-pub use reachability::SimulatedRoutingState;
-pub use wire::NodeMessage;
+pub use machine::CrashKind;
+pub(crate) use machine::{Machine, ProcessInput};
+pub(crate) use process::{Process, ProcessOutput};
+pub(crate) use reachability::SimulatedRoutingState;
+pub(crate) use wire::NodeMessage;

@@ -78,7 +78,7 @@ pub enum Scope {
 }
 
 /// How often each excuse was used.
-pub type ExcuseCounts = BTreeMap<Excuse, u64>;
+pub(crate) type ExcuseCounts = BTreeMap<Excuse, u64>;
 
 /// The obstacles of one run.
 #[derive(Debug, Default)]
@@ -114,7 +114,7 @@ impl Obstacles {
         *self.used.borrow_mut().entry(excuse).or_default() += 1;
     }
 
-    pub fn used(&self) -> ExcuseCounts {
+    pub(crate) fn used(&self) -> ExcuseCounts {
         self.used.borrow().clone()
     }
 }

@@ -11,7 +11,7 @@ thread_local! {
 }
 
 /// Installs a panic hook that records real panics per thread and does not print injected ones.
-pub fn install_hook() {
+pub(crate) fn install_hook() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let print = std::panic::take_hook();
@@ -28,7 +28,7 @@ pub fn install_hook() {
 
 /// # Errors
 /// A real panic has happened on this thread since the last call.
-pub fn check() -> Result<(), Violation> {
+pub(super) fn check() -> Result<(), Violation> {
     let invariant = "no-panic";
     REAL.take().map_or(Ok(()), |what| Err(Violation { invariant, what }))
 }

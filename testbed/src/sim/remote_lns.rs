@@ -20,16 +20,16 @@ use super::rng::SimRng;
 /// Last address octet of the first remote LNS. This octet distinguishes remote LNSs from LACs.
 const FIRST_HOST_OCTET: u8 = 200;
 /// How long a closed tunnel keeps acknowledging retransmissions (RFC 2661 §5.7).
-pub const CLOSED_TUNNEL_LINGER: Duration = Duration::from_secs(31);
+pub(crate) const CLOSED_TUNNEL_LINGER: Duration = Duration::from_secs(31);
 /// A silent tunnel gets a HELLO after this time.
 const HELLO_INTERVAL: Duration = Duration::from_secs(15);
 /// Interval between LCP echoes. A link ends one interval after `ECHO_FAILURES` unanswered echoes.
-pub const ECHO_INTERVAL: Duration = Duration::from_secs(20);
-pub const ECHO_FAILURES: u32 = 3;
+pub(crate) const ECHO_INTERVAL: Duration = Duration::from_secs(20);
+pub(crate) const ECHO_FAILURES: u32 = 3;
 
 /// Returns the address of the remote LNS of site-to-site tunnel number `line`. The next LNS of tunnel
 /// switching has the number after the last of those.
-pub fn address(line: usize) -> SocketAddr {
+pub(crate) fn address(line: usize) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::new(203, 0, 113, FIRST_HOST_OCTET + line as u8), 1701))
 }
 
@@ -51,7 +51,7 @@ struct Call {
 
 /// A simulated remote LNS with its tunnels.
 #[derive(Debug)]
-pub struct RemoteLns {
+pub(crate) struct RemoteLns {
     pub line: usize,
     pub address: SocketAddr,
     /// `true` for the next LNS, which terminates subscriber sessions, and `false` for a site-to-site peer.
@@ -66,7 +66,7 @@ pub struct RemoteLns {
 }
 
 impl RemoteLns {
-    pub fn new(line: usize, is_next_lns: bool, echoes: bool, rng: SimRng) -> Self {
+    pub(crate) fn new(line: usize, is_next_lns: bool, echoes: bool, rng: SimRng) -> Self {
         Self {
             line,
             address: address(line),
@@ -81,25 +81,25 @@ impl RemoteLns {
     }
 
     /// Returns the number of open sessions.
-    pub fn links_up(&self) -> usize {
+    pub(crate) fn links_up(&self) -> usize {
         let calls = self.tunnels.iter().flat_map(|tunnel| &tunnel.calls);
         let links = calls.filter_map(|call| call.link.as_ref());
         links.filter(|link| link.row().is_some()).count()
     }
 
     /// Returns whether this is a site-to-site peer, which should have one open link.
-    pub fn is_site_peer(&self) -> bool {
+    pub(crate) fn is_site_peer(&self) -> bool {
         !self.is_next_lns
     }
 
     /// The cluster's IDs of the tunnels, or one `None` if there is no tunnel.
-    pub fn tunnels(&self) -> impl Iterator<Item = Option<TunnelId>> {
+    pub(crate) fn tunnels(&self) -> impl Iterator<Item = Option<TunnelId>> {
         let has_none = self.tunnels.iter().all(|it| it.until.is_some());
         self.tunnels.iter().map(|it| it.connection.peer().tunnel).chain(has_none.then_some(None))
     }
 
     /// Processes a datagram from the cluster.
-    pub fn handle_input(&mut self, now: Duration, datagram: &[u8]) {
+    pub(crate) fn handle_input(&mut self, now: Duration, datagram: &[u8]) {
         match header::decode(datagram) {
             Ok(Packet::Control(packet)) => {
                 let wanted = match packet.header.tunnel {
@@ -149,7 +149,7 @@ impl RemoteLns {
         }
     }
 
-    pub fn handle_timeout(&mut self, now: Duration) {
+    pub(crate) fn handle_timeout(&mut self, now: Duration) {
         self.tunnels.retain(|tunnel| tunnel.until.is_none_or(|until| until > now));
         for tunnel in &mut self.tunnels {
             tunnel.connection.handle_timeout(now);
@@ -160,7 +160,7 @@ impl RemoteLns {
         self.process_events(now);
     }
 
-    pub fn poll_timeout(&self) -> Option<Duration> {
+    pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         let of = |tunnel: &Tunnel| [tunnel.connection.poll_timeout(), tunnel.until];
         let calls = self.tunnels.iter().flat_map(|tunnel| &tunnel.calls);
         let links = calls.filter_map(|call| call.link.as_ref()?.poll_timeout());
@@ -168,11 +168,11 @@ impl RemoteLns {
     }
 
     /// Removes and returns the datagrams for the cluster.
-    pub fn take_out(&mut self) -> Vec<Vec<u8>> {
+    pub(crate) fn take_out(&mut self) -> Vec<Vec<u8>> {
         std::mem::take(&mut self.out)
     }
 
-    pub fn take_facts(&mut self) -> Vec<ObservedEvent> {
+    pub(crate) fn take_facts(&mut self) -> Vec<ObservedEvent> {
         std::mem::take(&mut self.events)
     }
 

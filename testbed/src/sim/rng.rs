@@ -24,7 +24,7 @@ impl SimRng {
     }
 
     /// Returns a number in `0..end`, or 0 if `end` is 0.
-    pub fn below(&mut self, end: u64) -> u64 {
+    pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.seed() % end.max(1)
     }
 
@@ -33,7 +33,7 @@ impl SimRng {
     }
 
     /// Returns `true` with a probability of `per_mille` in 1,000.
-    pub fn happens(&mut self, per_mille: u64) -> bool {
+    pub(crate) fn happens(&mut self, per_mille: u64) -> bool {
         per_mille > 0 && self.below(1000) < per_mille
     }
 
@@ -43,11 +43,11 @@ impl SimRng {
         least + Duration::from_micros(self.below(span + 1))
     }
 
-    pub fn millis(&mut self, least: u64, most: u64) -> Duration {
+    pub(crate) fn millis(&mut self, least: u64, most: u64) -> Duration {
         self.between(Duration::from_millis(least), Duration::from_millis(most))
     }
 
-    pub fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {
+    pub(crate) fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {
         from.get(self.index(from.len())).copied()
     }
 }

@@ -140,7 +140,7 @@ pub struct PendingProposal {
 
 impl PendingProposal {
     /// The result is `None` if the proposal was lost or has timed out.
-    pub fn poll(&mut self, now: Duration) -> Poll<Option<Verdict>> {
+    pub(crate) fn poll(&mut self, now: Duration) -> Poll<Option<Verdict>> {
         match self.verdict.try_recv() {
             Err(oneshot::error::TryRecvError::Empty) if now < self.until => Poll::Pending,
             verdict => Poll::Ready(verdict.ok()),
@@ -208,7 +208,7 @@ impl Runtime {
     }
 
     /// Whether the forwarding table has a pseudowire attached to this VLAN.
-    pub fn is_attached(&self, trunk: &str, vlan: Vlan) -> bool {
+    pub(crate) fn is_attached(&self, trunk: &str, vlan: Vlan) -> bool {
         let table = self.packets.0.lock().expect("not poisoned");
         table.circuits().on_trunk(trunk, Some(Tag::of(vlan, None))).is_some()
     }
@@ -257,7 +257,7 @@ impl Runtime {
     }
 
     /// Whether [`Self::poll_request`] has something.
-    pub fn has_requests(&self) -> bool {
+    pub(crate) fn has_requests(&self) -> bool {
         self.requests.has_requests()
     }
 
@@ -275,7 +275,7 @@ impl Runtime {
 
     /// Processes a packet that another node has passed on because only the session's owner can handle it, as
     /// with MPPE.
-    pub fn handle_passed(&mut self, passed: TcpForwardedPacket) {
+    pub(crate) fn handle_passed(&mut self, passed: TcpForwardedPacket) {
         if let Some(packet) = self.packets.handle_inter_node_packet(&self.shared, passed, &mut self.events) {
             self.handle_packet(packet);
         }
@@ -305,12 +305,12 @@ impl Runtime {
     }
 
     /// Like [`Self::step`]. `is_queued` tells whether a RADIUS request waits for a busy server.
-    pub fn step_with(&mut self, is_queued: &dyn Fn(u64) -> bool) -> bool {
+    pub(crate) fn step_with(&mut self, is_queued: &dyn Fn(u64) -> bool) -> bool {
         self.shards.iter_mut().any(|shard| shard.step(is_queued, &mut self.events))
     }
 
     /// From now on, the shards need time for their inputs, and their queues can overflow.
-    pub fn set_cpu_per_step(&mut self, cost: Duration) {
+    pub(crate) fn set_cpu_per_step(&mut self, cost: Duration) {
         self.shards.iter_mut().for_each(|shard| shard.cpu_per_step = cost);
         if !cost.is_zero() {
             self.table.set_entry_capacity(SLOW_ENTRY_CAPACITY);
@@ -333,7 +333,7 @@ impl Runtime {
     }
 
     /// Whether a state machine runs the session's PPP.
-    pub fn has_core(&self, ids: SessionIds) -> bool {
+    pub(crate) fn has_core(&self, ids: SessionIds) -> bool {
         let engine = self.shards[ids.0.shard(self.shards.len())].sessions.get(&ids);
         engine.is_some_and(|engine| engine.borrow().core().is_some())
     }

@@ -264,7 +264,7 @@ impl SimulationParams {
 
     /// Returns the members in a node's configuration at its first start. Empty for a node that joins an
     /// existing cluster.
-    pub fn first_members(&self, node: u64) -> Vec<u64> {
+    pub(crate) fn first_members(&self, node: u64) -> Vec<u64> {
         let all = 1..=self.nodes;
         if all.contains(&node) { all.collect() } else { Vec::new() }
     }

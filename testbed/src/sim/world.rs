@@ -238,7 +238,7 @@ impl World {
     }
 
     /// Returns the number of completed membership changes.
-    pub fn membership_changes_done(&self) -> u64 {
+    pub(crate) fn membership_changes_done(&self) -> u64 {
         self.commands_done
     }
 
@@ -246,7 +246,7 @@ impl World {
         self.network.digest()
     }
 
-    pub fn remote_lnss(&self) -> &[RemoteLns] {
+    pub(crate) fn remote_lnss(&self) -> &[RemoteLns] {
         &self.remotes
     }
 
@@ -264,7 +264,7 @@ impl World {
     }
 
     /// Whether a quorum's disks hold a log entry, so that no loss of power can undo it.
-    pub fn is_durable(&self, index: u64, members: &Members) -> bool {
+    pub(crate) fn is_durable(&self, index: u64, members: &Members) -> bool {
         let holds = |id: &&NodeId| {
             let machine = self.machines.get(&id.get());
             machine.is_some_and(|machine| machine.disk().holds(self.now, index))
@@ -274,7 +274,7 @@ impl World {
     }
 
     /// The nodes whose disks hold a log entry.
-    pub fn holders(&self, index: u64) -> Vec<u64> {
+    pub(crate) fn holders(&self, index: u64) -> Vec<u64> {
         let holds = |machine: &&Machine| machine.disk().holds(self.now, index);
         self.machines.values().filter(holds).map(Machine::id).collect()
     }
@@ -287,26 +287,26 @@ impl World {
     }
 
     /// Returns whether no fault is active and the recovery time of the last one has passed.
-    pub fn is_calm(&self) -> bool {
+    pub(crate) fn is_calm(&self) -> bool {
         self.disturbances.last().is_none_or(|(_, end)| *end <= self.now)
     }
 
     /// Returns whether no fault affected the period from `begin` to `end`.
-    pub fn was_calm(&self, begin: Duration, end: Duration) -> bool {
+    pub(crate) fn was_calm(&self, begin: Duration, end: Duration) -> bool {
         self.disturbances.iter().all(|(from, to)| *to <= begin || *from >= end)
     }
 
-    pub fn trunk_schedule(&self) -> super::node::trunks::TrunkFailureSchedule {
+    pub(crate) fn trunk_schedule(&self) -> super::node::trunks::TrunkFailureSchedule {
         super::node::trunks::TrunkFailureSchedule::of(&self.setup)
     }
 
     /// Returns whether RADIUS authenticates some of the subscribers.
-    pub fn has_radius(&self) -> bool {
+    pub(crate) fn has_radius(&self) -> bool {
         self.setup.radius
     }
 
     /// Returns the next LNS, if this LAC's sessions are switched.
-    pub fn next_lns(&self, lac: usize) -> Option<&RemoteLns> {
+    pub(crate) fn next_lns(&self, lac: usize) -> Option<&RemoteLns> {
         self.remotes.last().filter(|_| self.setup.switching && lac == 0)
     }
 

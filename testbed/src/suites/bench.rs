@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// Number of sessions that reconnect at once.
 const OUTAGE_SESSIONS: &str = "500";
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(measure)
 }
 

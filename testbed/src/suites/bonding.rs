@@ -3,7 +3,7 @@
 use super::{SuiteOutcome, TestRunContext};
 use crate::bench::forwarding::bonding;
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let mut outcome = SuiteOutcome::default();
         for (case, result) in bonding(node, &context.filter) {

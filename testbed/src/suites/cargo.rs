@@ -13,9 +13,9 @@ use holdfast_lab::process::ProcessGroup;
 use super::{SuiteOutcome, TestRunContext};
 
 /// A build that takes longer is assumed to hang.
-pub const CARGO_TIMEOUT: Duration = Duration::from_secs(1500);
+pub(crate) const CARGO_TIMEOUT: Duration = Duration::from_secs(1500);
 
-pub fn fmt(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn fmt(context: &TestRunContext) -> SuiteOutcome {
     let check = ["fmt", "--all", "--", "--check", "--color=never"];
     let mut outcome = SuiteOutcome::default();
     outcome.add("cargo fmt", succeed(&context.workspace, &check));
@@ -23,14 +23,14 @@ pub fn fmt(context: &TestRunContext) -> SuiteOutcome {
     outcome
 }
 
-pub fn clippy(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn clippy(context: &TestRunContext) -> SuiteOutcome {
     let arguments =
         ["clippy", "--profile", &current_profile(), "--workspace", "--all-targets", "--", "-D", "warnings"];
     SuiteOutcome::single("cargo clippy", succeed(&context.workspace, &arguments))
 }
 
 /// Runs cargo. On failure, the error is cargo's output.
-pub fn succeed(workspace: &Path, arguments: &[&str]) -> Result<(), String> {
+pub(crate) fn succeed(workspace: &Path, arguments: &[&str]) -> Result<(), String> {
     match cargo(workspace, arguments) {
         (true, _) => Ok(()),
         (false, transcript) => Err(transcript),
@@ -38,14 +38,14 @@ pub fn succeed(workspace: &Path, arguments: &[&str]) -> Result<(), String> {
 }
 
 /// Runs cargo; returns whether it succeeded and all that it wrote.
-pub fn cargo(workspace: &Path, arguments: &[&str]) -> (bool, String) {
+pub(crate) fn cargo(workspace: &Path, arguments: &[&str]) -> (bool, String) {
     let mut command = toolchain::cargo();
     command.args(arguments).current_dir(workspace);
     run_captured(&mut command, CARGO_TIMEOUT)
 }
 
 /// Runs a command in a process group of its own; returns whether it succeeded and both of its outputs as one text.
-pub fn run_captured(command: &mut Command, limit: Duration) -> (bool, String) {
+pub(crate) fn run_captured(command: &mut Command, limit: Duration) -> (bool, String) {
     let line = describe(command);
     let redirect = |command: &mut Command| {
         let file = tempfile::NamedTempFile::new()?;

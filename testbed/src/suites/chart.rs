@@ -16,7 +16,7 @@ use super::{SuiteOutcome, TestRunContext};
 /// The oldest and newest Kubernetes versions that the validator supports.
 const VERSIONS: [&str; 2] = ["1.25", "1.37"];
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     let programs = match helm::programs() {
         Ok(programs) => programs,
         Err(error) => return SuiteOutcome::single("helm", Err(error.to_string())),

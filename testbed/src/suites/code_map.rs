@@ -37,7 +37,7 @@ struct Dependency {
 }
 
 /// The differences between the page and the manifests.
-pub fn differences(workspace: &Path) -> Result<Vec<String>, String> {
+pub(crate) fn differences(workspace: &Path) -> Result<Vec<String>, String> {
     let page = fs::read_to_string(workspace.join(PAGE)).map_err(|error| format!("{PAGE}: {error}"))?;
     Ok(compare(&page, &actual(workspace)?))
 }

@@ -69,7 +69,7 @@ pub fn restart(context: &TestRunContext) -> SuiteOutcome {
 
 /// By default: a kill, a power cut and a partition. CI adds a lost link, a lost quorum, and one scenario each for
 /// RADIUS, IPsec, MPPE and Ethernet.
-pub fn chaos(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn chaos(context: &TestRunContext) -> SuiteOutcome {
     if context.long {
         return context.with_node(|node| {
             let play = |arguments: &[&str]| {
@@ -110,14 +110,14 @@ fn refused_calls_are_found(node: &Path) -> SuiteOutcome {
     SuiteOutcome::single("refused calls fail kill-owner", is_found.ok_or_else(error))
 }
 
-pub fn faults(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn faults(context: &TestRunContext) -> SuiteOutcome {
     let names = crate::faults::scenario_names().filter(|name| context.long || *name != LONG_FAULT);
     let arguments = Vec::from_iter(["faults"].into_iter().chain(names.flat_map(|name| ["--scenario", name])));
     context.with_node(|node| scenarios(context, node, &arguments, FAULTS_TIMEOUT))
 }
 
 /// Returns a testbed command with `arguments` that tests the `holdfast` binary `node`.
-pub fn testbed_command(node: &Path, arguments: &[&str]) -> Command {
+pub(crate) fn testbed_command(node: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(current_executable());
     command.args(arguments).arg("--program").arg(node);
     command
@@ -150,7 +150,7 @@ fn scenarios(context: &TestRunContext, node: &Path, arguments: &[&str], limit: D
 }
 
 /// Runs a command, and fails with its output if the exit code is not 0.
-pub fn succeed(command: &mut Command, limit: Duration) -> Result<(), String> {
+pub(crate) fn succeed(command: &mut Command, limit: Duration) -> Result<(), String> {
     match run_captured(command, limit) {
         (true, transcript) => {
             // The last lines are the command's own summary.

@@ -54,7 +54,7 @@ impl TestRunContext {
     }
 
     /// Calls `suite` with the path of the `holdfast` binary, or reports that its build failed.
-    pub fn with_node(&self, suite: impl FnOnce(&Path) -> SuiteOutcome) -> SuiteOutcome {
+    pub(crate) fn with_node(&self, suite: impl FnOnce(&Path) -> SuiteOutcome) -> SuiteOutcome {
         match self.node() {
             Ok(program) => suite(&program),
             Err(error) => SuiteOutcome::single("build of holdfast", Err(error)),

@@ -58,7 +58,7 @@ struct Package {
     source: Option<String>,
 }
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     let packages = toolchain::metadata::<CargoMetadata>(&context.workspace).map(|metadata| {
         let others = metadata.packages.into_iter();
         others.filter(|package| package.source.is_some()).collect::<Vec<_>>()

@@ -39,7 +39,7 @@ const CHART_CAPABILITIES: CapabilityCase = CapabilityCase {
     fast_path: &["no subscriber is online", "iptables-legacy rules are assumed to exist"],
 };
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let serves = |case| serves(node, case).map_err(|error| error.to_string());
         let mut outcome = SuiteOutcome::single(

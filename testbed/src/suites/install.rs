@@ -16,7 +16,7 @@ use super::{SuiteOutcome, TestRunContext};
 const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
 const DEMO_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn run_all(context: &TestRunContext) -> SuiteOutcome {
     let dir = target_dir().join("install");
     let repository = match snapshot_repository(&context.workspace, &dir.join("repository")) {
         Ok(repository) => repository,

@@ -57,7 +57,7 @@ const LONG_TESTS: &[LabTest] = &[
     },
 ];
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn run(context: &TestRunContext) -> SuiteOutcome {
     let tests = [TESTS, if context.ci { CI_TESTS } else { &[] }, if context.long { LONG_TESTS } else { &[] }]
         .concat();
     let prepare = || {

@@ -18,7 +18,7 @@ use super::{SuiteOutcome, TestRunContext};
 /// Number of sessions in tests where scale does not matter.
 const FEW_SESSIONS: u32 = 100;
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let restarts = || match context.long {
             true => standalone::restarts(

@@ -28,7 +28,7 @@ const QUICK_TESTS: &[&str] =
 /// All tests take about twelve minutes of CPU time.
 const TIMEOUT: Duration = Duration::from_secs(1800);
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     let run = run_tests(context);
     let mut outcome =
         run.map_or_else(|error| SuiteOutcome::single("an emulated machine", Err(error)), |run| run.outcome());

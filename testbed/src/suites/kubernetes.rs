@@ -10,7 +10,7 @@ use crate::kubernetes;
 const SHORT: [&str; 3] = ["call", "image", "pod"];
 const SESSIONS: u32 = 200;
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let names = match context.long {
             true => Vec::new(),

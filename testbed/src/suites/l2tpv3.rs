@@ -43,7 +43,7 @@ const LONG_TESTS: &[Test] =
 const PACKAGES: &[(&str, &str)] =
     &[("ping", "iputils-ping"), ("tshark", "tshark"), ("qemu-system-x86_64", "qemu-system-x86")];
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     if let Err(error) = install_missing(PACKAGES) {
         return SuiteOutcome::single("packages", Err(error.to_string()));
     }

@@ -24,7 +24,7 @@ const TESTS: &[LabTest] = &[
 const ZEROS_FIRST: &str = "(head -c 64 /dev/zero; head -c 4096 /dev/urandom) >/run/zeros-first\n\
                            mount --bind /run/zeros-first /dev/urandom";
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn run(context: &TestRunContext) -> SuiteOutcome {
     match Image::prepare() {
         Ok(image) => run_all(&image, TESTS, &context.filter),
         Err(error) => SuiteOutcome::single("image", Err(error.to_string())),

@@ -13,7 +13,7 @@ const LIST: &str = include_str!("../../log-targets.txt");
 const MACROS: [&str; 8] = ["trace", "debug", "info", "warn", "error", "event", "span", "throttled"];
 
 /// Reports each statement without a target, and each difference from the list.
-pub fn find(workspace: &Path) -> Vec<String> {
+pub(super) fn find(workspace: &Path) -> Vec<String> {
     let (mut findings, mut declared) = (Vec::new(), BTreeSet::new());
     for path in ["cluster", "node"].map(|directory| crate_sources(workspace, directory)).concat() {
         if lacks_target(&without_tests(&code_of(&path))) {

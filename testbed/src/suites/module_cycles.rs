@@ -13,7 +13,7 @@ const CRATES: [&str; 5] =
 type ModuleDependencyGraph = BTreeMap<String, BTreeSet<String>>;
 
 /// One finding for each crate that has a cycle.
-pub fn find(workspace: &Path) -> Vec<String> {
+pub(super) fn find(workspace: &Path) -> Vec<String> {
     let finding = |directory: &&str| {
         let graph = graph(&workspace.join(directory));
         if graph.is_empty() {

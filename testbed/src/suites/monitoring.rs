@@ -35,7 +35,7 @@ const CLUSTER_ONLY_METRICS: &[&str] = &[
 const RADIUS_ONLY_METRICS: &[&str] =
     &["holdfast_radius_up", "holdfast_radius_untested", "holdfast_radius_response_seconds"];
 
-pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn run_all(context: &TestRunContext) -> SuiteOutcome {
     let dir = context.workspace.join("helm/monitoring");
     let package = match DebianRelease::host() {
         DebianRelease::DEBIAN_12 => "prometheus",

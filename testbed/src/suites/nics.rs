@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(3600);
 /// The machine's exit code says nothing about the test, so the test prints this line.
 const PASSED: &str = "the scenario on igb has passed";
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let mut outcome = SuiteOutcome::default();
         let mut test = |name: &str, scenario: &dyn Fn() -> Result<()>| {
@@ -43,7 +43,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
 }
 
 /// The part of [`on_igb`] that runs inside the emulated machine.
-pub fn in_emulated_machine(node: &Path) {
+pub(crate) fn in_emulated_machine(node: &Path) {
     match scenarios::cluster(node, NicKind::Igb) {
         Ok(()) => println!("{PASSED}"),
         Err(error) => println!("{error}"),

@@ -25,13 +25,13 @@ impl SuiteOutcome {
     }
 
     /// Adds the results of another part of the suite.
-    pub fn merge(&mut self, other: SuiteOutcome) {
+    pub(crate) fn merge(&mut self, other: SuiteOutcome) {
         self.passed += other.passed;
         self.failures.extend(other.failures);
     }
 
     /// Records the result of one test.
-    pub fn add(&mut self, name: &str, result: Result<(), String>) {
+    pub(crate) fn add(&mut self, name: &str, result: Result<(), String>) {
         match result {
             Ok(()) => self.passed += 1,
             Err(output) => self.failures.push(FailedTest { name: name.to_owned(), output }),

@@ -36,7 +36,7 @@ const OTHER_TYPES: [(&str, &str); 8] = [
 ];
 
 /// Reports each direct use of an overloaded field outside tests.
-pub fn find(workspace: &Path) -> Vec<String> {
+pub(super) fn find(workspace: &Path) -> Vec<String> {
     let mut findings = Vec::new();
     for path in ["cluster", "node"].into_iter().flat_map(|directory| crate_sources(workspace, directory)) {
         let file = relative(workspace, &path);

@@ -26,7 +26,7 @@ const ROLLBACK: &str = "an upgrade is rolled back, repeated and finalized";
 const NEW_CLUSTER: &str = "setup, install and verify give a working cluster";
 const LATER_RELEASE: &str = "an upgrade to a later release";
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let mut outcome =
             SuiteOutcome::single("its contents", contents::check(node).map_err(|error| error.to_string()));

@@ -16,7 +16,7 @@ const GUESTS_AT_ONCE: usize = 3;
 
 /// A test of the lab.
 #[derive(Debug, Clone, Copy)]
-pub struct LabTest {
+pub(crate) struct LabTest {
     pub name: &'static str,
     /// How many guests it boots.
     pub guests: usize,
@@ -24,7 +24,7 @@ pub struct LabTest {
 }
 
 /// Runs the tests whose name contains `filter` and prints a line for each as it ends.
-pub fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> SuiteOutcome {
+pub(crate) fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> SuiteOutcome {
     let cores = thread::available_parallelism().map_or(2, std::num::NonZero::get);
     let capacity = if cores > 2 { GUESTS_AT_ONCE + 1 } else { GUESTS_AT_ONCE };
     let mut largest_first: Vec<_> = tests.iter().filter(|test| test.name.contains(filter)).copied().collect();
@@ -38,7 +38,11 @@ pub fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> SuiteOutcome {
 }
 
 /// Applies `work` to the items in order, on `threads` threads. The results are unordered.
-pub fn parallel_map<T: Sync, R: Send>(items: &[T], threads: usize, work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+pub(crate) fn parallel_map<T: Sync, R: Send>(
+    items: &[T],
+    threads: usize,
+    work: impl Fn(&T) -> R + Sync,
+) -> Vec<R> {
     let taken = AtomicUsize::new(0);
     let next = || items.get(taken.fetch_add(1, Ordering::Relaxed));
     thread::scope(|scope| {

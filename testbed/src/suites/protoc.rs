@@ -13,7 +13,7 @@ use super::{SuiteOutcome, TestRunContext};
 
 const BUILD_TIMEOUT: Duration = Duration::from_secs(600);
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn run(context: &TestRunContext) -> SuiteOutcome {
     if !on_path("protoc") {
         return SuiteOutcome::single("built without protoc", Ok(()));
     }

@@ -137,11 +137,11 @@ pub fn crate_sources(workspace: &Path, directory: &str) -> Vec<PathBuf> {
     found
 }
 
-pub fn relative(workspace: &Path, path: &Path) -> String {
+pub(crate) fn relative(workspace: &Path, path: &Path) -> String {
     path.strip_prefix(workspace).unwrap_or(path).display().to_string()
 }
 
-pub fn code_of(path: &Path) -> String {
+pub(crate) fn code_of(path: &Path) -> String {
     if is_tests(path) { String::new() } else { strip(&fs::read_to_string(path).unwrap_or_default()) }
 }
 

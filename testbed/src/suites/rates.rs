@@ -5,7 +5,7 @@ use holdfast_lab::node_program::{RELEASE_0_2, build_release};
 use super::{SuiteOutcome, TestRunContext};
 use crate::bench::forwarding::{MIXED_RELEASES, one_rate};
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let mut outcome = SuiteOutcome::default();
         let previous = MIXED_RELEASES.contains(&context.filter).then(|| build_release(RELEASE_0_2));

@@ -126,7 +126,7 @@ const LONG_TESTS: &[LabTest] = &[
     LabTest { name: "50 MB over TCP each way", guests: 1, run: traffic::long_transfer_both_ways },
 ];
 
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn run(context: &TestRunContext) -> SuiteOutcome {
     let tests = [TESTS, if context.ci { CI_TESTS } else { &[] }, if context.long { LONG_TESTS } else { &[] }]
         .concat();
     // The lab finds the `holdfast` binary next to the testbed's, so `with_node` only ensures that it is

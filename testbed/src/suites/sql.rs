@@ -33,7 +33,7 @@ const LONG_TESTS: &[&[Test]] =
     &[delivery::LONG_TESTS, identity::LONG_TESTS, late_updates::LONG_TESTS, unverified::LONG_TESTS];
 
 /// Runs all tests whose name contains the filter, one after the other.
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|program| {
         let mut outcome = SuiteOutcome::default();
         let long = LONG_TESTS.iter().copied().flatten().filter(|_| context.long);

@@ -29,7 +29,7 @@ const AS_ORDINARY_USER: &str = "setpriv --reuid=65534 --regid=65534 --clear-grou
     env HOME=/nonexistent TMPDIR=/tmp GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory GIT_CONFIG_VALUE_0=*";
 
 /// The suite `build`.
-pub fn build_suite(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn build_suite(context: &TestRunContext) -> SuiteOutcome {
     let (mut run, _) = built(context);
     let compiled = built_once(&run.transcript);
     if run.success {
@@ -42,7 +42,7 @@ pub fn build_suite(context: &TestRunContext) -> SuiteOutcome {
 }
 
 /// The suite `unit`.
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn run(context: &TestRunContext) -> SuiteOutcome {
     println!("    PROPTEST_RNG_SEED={}", context.seed);
     let run = test_run(context);
     for (name, _) in run.verdicts.iter().filter(|(_, verdict)| *verdict == "ignored") {
@@ -71,7 +71,7 @@ fn built_once(transcript: &str) -> Result<(), String> {
 
 /// The combined results of test binaries.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct TestRun {
+pub(crate) struct TestRun {
     pub success: bool,
     pub passed: usize,
     /// Result by test path: `ok`, `FAILED` or `ignored`. Tests with the same path in two crates share an
@@ -81,7 +81,7 @@ pub struct TestRun {
 }
 
 /// Runs the tests of all crates, as root including those that need it, once in a run of the test command.
-pub fn test_run(context: &TestRunContext) -> TestRun {
+pub(crate) fn test_run(context: &TestRunContext) -> TestRun {
     context.once("test-run", || {
         let (mut run, programs) = built(context);
         if !run.success {
@@ -98,7 +98,7 @@ pub fn test_run(context: &TestRunContext) -> TestRun {
 }
 
 /// The test programs of the workspace, built once in a run of the test command.
-pub fn built(context: &TestRunContext) -> (TestRun, Vec<TestBinary>) {
+pub(crate) fn built(context: &TestRunContext) -> (TestRun, Vec<TestBinary>) {
     context.once("test-programs", || build(&context.workspace))
 }
 
@@ -120,7 +120,7 @@ fn build(workspace: &Path) -> (TestRun, Vec<TestBinary>) {
 
 /// A test binary.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct TestBinary {
+pub(crate) struct TestBinary {
     pub file: PathBuf,
     /// The crate's directory, in which cargo would run the binary.
     pub crate_dir: PathBuf,
@@ -188,7 +188,7 @@ fn program_of(message: &str) -> Option<TestBinary> {
 
 impl TestRun {
     /// One failure for each test that failed.
-    pub fn outcome(&self) -> SuiteOutcome {
+    pub(crate) fn outcome(&self) -> SuiteOutcome {
         let mut outcome = SuiteOutcome { passed: self.passed, failures: Vec::new() };
         if self.success {
             return outcome;
@@ -211,7 +211,7 @@ impl TestRun {
     }
 
     /// Adds the results from the output of a test binary or of the doctests.
-    pub fn add_output(&mut self, (success, transcript): (bool, String)) {
+    pub(crate) fn add_output(&mut self, (success, transcript): (bool, String)) {
         self.success &= success;
         for (name, verdict) in transcript.lines().filter_map(parse_result_line) {
             self.passed += usize::from(verdict == "ok");

@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(3600);
 const PASSED: &str = "the VRF scenario has passed";
 
 /// Runs the suite.
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
+pub(crate) fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let mut outcome = SuiteOutcome::default();
         for scenario in &scenarios::ALL {
@@ -39,7 +39,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
 }
 
 /// Runs one scenario inside the emulated machine.
-pub fn in_emulated_machine(node: &Path, name: &str) {
+pub(crate) fn in_emulated_machine(node: &Path, name: &str) {
     match scenarios::run(node, name) {
         Ok(()) => println!("{PASSED}"),
         Err(error) => println!("{error}"),

@@ -17,7 +17,7 @@ pub struct PassedSteps {
 
 impl PassedSteps {
     /// Opens the progress for the current sources, and deletes the progress for any other version.
-    pub fn of_sources() -> io::Result<Self> {
+    pub(crate) fn of_sources() -> io::Result<Self> {
         let mut hash = Md5::new();
         hash_tree(workspace(), &mut hash)?;
         let name: String = hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();

@@ -12,7 +12,7 @@ const EXCERPT_LINES: usize = 10;
 
 /// Result and resource use of a finished suite.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct SuiteResult {
+pub(crate) struct SuiteResult {
     pub name: String,
     pub outcome: SuiteOutcome,
     pub elapsed: Duration,
@@ -22,7 +22,7 @@ pub struct SuiteResult {
 
 impl SuiteResult {
     /// The suite's line, and the whole output of its failures.
-    pub fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         let failures = self.outcome.failures.iter().map(|failure| {
             format!("\n---- {}: {}\n{}\n----", self.name, failure.name, failure.output.trim_end())
         });
@@ -43,7 +43,7 @@ impl SuiteResult {
 }
 
 /// Prints the summary, and returns the exit code of the test command.
-pub fn summarize(results: &[SuiteResult], elapsed: Duration) -> ExitCode {
+pub(crate) fn summarize(results: &[SuiteResult], elapsed: Duration) -> ExitCode {
     println!("\nSummary after {} s", elapsed.as_secs());
     results.iter().for_each(|finished| println!("{}", finished.line()));
     for finished in results {

@@ -8,7 +8,7 @@ use crate::suites::{MachineUsage, Suite};
 
 /// The queued and the running suites.
 #[derive(Debug)]
-pub struct Schedule {
+pub(crate) struct Schedule {
     queued: Vec<&'static Suite>,
     running: Vec<&'static Suite>,
     /// How many of the suites that mostly wait for timers may run at once. With 1, all suites run serially.
@@ -16,19 +16,19 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    pub fn new(queued: Vec<&'static Suite>, jobs: usize) -> Self {
+    pub(super) fn new(queued: Vec<&'static Suite>, jobs: usize) -> Self {
         Self { queued, running: Vec::new(), jobs }
     }
 
     /// Returns a suite that may start now, and marks it as running.
-    pub fn start_next(&mut self) -> Option<&'static Suite> {
+    pub(crate) fn start_next(&mut self) -> Option<&'static Suite> {
         let next = self.queued.iter().position(|suite| self.may_start(suite))?;
         let suite = self.queued.remove(next);
         self.running.push(suite);
         Some(suite)
     }
 
-    pub fn handle_end(&mut self, name: &str) {
+    pub(crate) fn handle_end(&mut self, name: &str) {
         self.running.retain(|suite| suite.name != name);
     }
 

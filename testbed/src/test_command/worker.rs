@@ -21,7 +21,11 @@ use crate::suites::{MachineUsage, Suite, SuiteOutcome, TestRunContext};
 const SUITE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Runs the suites. With more than one job, a suite's output is printed when the suite ends.
-pub fn run_all(suites: Vec<&'static Suite>, jobs: usize, context: &TestRunContext) -> Vec<SuiteResult> {
+pub(crate) fn run_all(
+    suites: Vec<&'static Suite>,
+    jobs: usize,
+    context: &TestRunContext,
+) -> Vec<SuiteResult> {
     let (count, mut schedule) = (suites.len(), Schedule::new(suites, jobs));
     let (sender, receiver) = mpsc::channel();
     let mut results = Vec::new();
@@ -42,7 +46,7 @@ pub fn run_all(suites: Vec<&'static Suite>, jobs: usize, context: &TestRunContex
 }
 
 /// Runs a suite in the worker process, and writes its result file.
-pub fn run_here(suite: &Suite, context: &TestRunContext) -> ExitCode {
+pub(crate) fn run_here(suite: &Suite, context: &TestRunContext) -> ExitCode {
     let start = Instant::now();
     let outcome = context.progress.step(suite.name, || (suite.run)(context));
     let finished =

@@ -18,7 +18,7 @@ const PPP_RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// A datagram to a LAC.
 #[derive(Clone, Debug)]
-pub struct Reply {
+pub(crate) struct Reply {
     pub lac: u16,
     pub octets: Vec<u8>,
 }
@@ -47,7 +47,7 @@ struct StoredTunnel {
     sessions: BTreeMap<SessionId, Session>,
 }
 
-pub struct Lns {
+pub(crate) struct Lns {
     tunnels: BTreeMap<TunnelId, Tunnel>,
     rows: Vec<(TunnelId, StoredTunnel)>,
     /// The tunnel that each SCCRQ created, so that retransmissions reach it.
@@ -64,7 +64,7 @@ pub struct Lns {
 }
 
 impl Lns {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let auth = vec![AuthMethod::ChapMd5, AuthMethod::MsChapV2, AuthMethod::Pap];
         Self {
             tunnels: BTreeMap::new(),
@@ -82,21 +82,21 @@ impl Lns {
         }
     }
 
-    pub fn set_secret(&mut self, secret: Option<&str>) {
+    pub(crate) fn set_secret(&mut self, secret: Option<&str>) {
         self.settings.secret = secret.map(Secret::new);
     }
 
     /// Returns the number of sessions.
-    pub fn sessions(&self) -> usize {
+    pub(crate) fn sessions(&self) -> usize {
         self.tunnels.values().map(|tunnel| tunnel.sessions.len()).sum()
     }
 
-    pub fn take_replies(&mut self) -> Vec<Reply> {
+    pub(crate) fn take_replies(&mut self) -> Vec<Reply> {
         std::mem::take(&mut self.replies)
     }
 
     /// Simulates a kill. The table survives.
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         self.dead = true;
         self.replies.clear();
         for (id, tunnel) in std::mem::take(&mut self.tunnels) {
@@ -106,7 +106,7 @@ impl Lns {
     }
 
     /// Restores all tunnels and sessions from the table.
-    pub fn start(&mut self, now: Duration) {
+    pub(crate) fn start(&mut self, now: Duration) {
         self.dead = false;
         self.restart_ppp_at = Some(now + PPP_RESTART_DELAY);
         for (id, row) in std::mem::take(&mut self.rows) {
@@ -123,12 +123,12 @@ impl Lns {
     }
 
     /// Simulates a crash that also loses the table.
-    pub fn lose_state(&mut self) {
+    pub(crate) fn lose_state(&mut self) {
         self.tunnels.clear();
         self.requests.clear();
     }
 
-    pub fn handle_datagram(&mut self, now: Duration, lac: u16, octets: &[u8]) {
+    pub(crate) fn handle_datagram(&mut self, now: Duration, lac: u16, octets: &[u8]) {
         if self.dead {
             return;
         }
@@ -156,7 +156,7 @@ impl Lns {
         }
     }
 
-    pub fn handle_timeout(&mut self, now: Duration) {
+    pub(crate) fn handle_timeout(&mut self, now: Duration) {
         if self.dead {
             return;
         }

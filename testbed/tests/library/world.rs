@@ -13,7 +13,7 @@ const STEP: Duration = Duration::from_millis(5);
 /// One-way delay of a datagram.
 const LATENCY: Duration = Duration::from_millis(1);
 
-pub struct World {
+pub(crate) struct World {
     pub fleet: LacFleet,
     pub lns: Lns,
     pub now: Duration,
@@ -22,7 +22,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(plan: LoadGeneratorConfig) -> Self {
+    pub(crate) fn new(plan: LoadGeneratorConfig) -> Self {
         Self {
             up: ImpairedLink::new(plan.impairment, plan.seed),
             down: ImpairedLink::new(plan.impairment, plan.seed + 1000),
@@ -32,16 +32,16 @@ impl World {
         }
     }
 
-    pub fn dial(&mut self) {
+    pub(crate) fn dial(&mut self) {
         let sessions = self.fleet.plan().sessions;
         self.fleet.dial(self.now, sessions, None, Some(100));
     }
 
-    pub fn report(&self) -> SimulatorReport {
+    pub(crate) fn report(&self) -> SimulatorReport {
         self.fleet.report(self.now)
     }
 
-    pub fn check(&mut self) -> LivenessResult {
+    pub(crate) fn check(&mut self) -> LivenessResult {
         while self.fleet.poll_event().is_some() {}
         self.fleet.start_check(self.now, Duration::from_secs(35));
         self.run(Duration::from_secs(36));
@@ -53,7 +53,7 @@ impl World {
         panic!("the liveness check timed out");
     }
 
-    pub fn run(&mut self, time: Duration) {
+    pub(crate) fn run(&mut self, time: Duration) {
         let until = self.now + time;
         while self.now < until {
             self.now += STEP;

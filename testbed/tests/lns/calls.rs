@@ -31,7 +31,7 @@ fn icrq(id: u16) -> Message {
 }
 
 /// Returns the result and error codes of the CDN that ended the LAC's call.
-pub fn cdn_codes(world: &World, lac: usize, id: u16) -> Option<(u16, Option<u16>)> {
+pub(crate) fn cdn_codes(world: &World, lac: usize, id: u16) -> Option<(u16, Option<u16>)> {
     match &world.lacs[lac].line.calls[&session(id)].end {
         Some(CallEnd::Peer(Some(cdn))) => {
             let Cdn { result, .. } = &**cdn;

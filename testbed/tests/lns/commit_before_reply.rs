@@ -12,7 +12,7 @@ use crate::world::{ProposalDelivery, World};
 const SHORT_WAIT: Duration = Duration::from_millis(500);
 
 /// A world with one subscriber online.
-pub fn online() -> World {
+pub(crate) fn online() -> World {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
     world.run_until(seconds(60), |world| world.lacs[0].line.calls.values().any(|call| call.client.is_up()));

@@ -36,7 +36,7 @@ use holdfast_runtime::table::handle::TableRequest;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use holdfast_testbed::sim::runtime::Runtime;
 
-pub use bad_radius_records::FIRST_BAD_CALL;
+pub(crate) use bad_radius_records::FIRST_BAD_CALL;
 
 const CONFIGURATION: &str = r#"
     [node]
@@ -58,7 +58,7 @@ const NETWORK_DELAY: Duration = Duration::from_millis(5);
 
 /// Network fault rates in percent, for both directions.
 #[derive(Clone, Copy, Default)]
-pub struct Impairment {
+pub(crate) struct Impairment {
     pub loss: u64,
     pub duplication: u64,
     pub reordering: u64,
@@ -66,7 +66,7 @@ pub struct Impairment {
 
 /// How the fixture delivers proposals (the changes that tunnels and sessions request) to the session table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ProposalDelivery {
+pub(crate) enum ProposalDelivery {
     /// Proposals are applied, and their results are returned.
     Open,
     /// Proposals are queued until the test releases them.
@@ -77,7 +77,7 @@ pub enum ProposalDelivery {
 
 /// What happens to the proposals that are in flight when the LNS crashes.
 #[derive(Clone, Copy, Debug)]
-pub enum InFlightProposalFate {
+pub(crate) enum InFlightProposalFate {
     /// The proposals never reach the table.
     Lost,
     /// The proposals are applied, but their results are lost.
@@ -88,7 +88,7 @@ pub enum InFlightProposalFate {
 
 /// A scheduled crash of the LNS.
 #[derive(Clone, Copy, Debug)]
-pub struct ScheduledCrash {
+pub(crate) struct ScheduledCrash {
     /// Zero-based index of the input after which the LNS crashes.
     pub after: usize,
     /// Whether the outputs of the last input are sent before the crash.
@@ -116,7 +116,7 @@ enum Timer {
 }
 
 /// The LNS under test, its LACs, and the network between them.
-pub struct World {
+pub(crate) struct World {
     pub now: Duration,
     pub lns: Runtime,
     /// Metrics summed across all restarts of the LNS.
@@ -156,7 +156,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let config = test_config::with(CONFIGURATION);
         let (now, disk, metrics) =
             (Duration::from_secs(1000), SimulatedDisk::new(usize::MAX), Arc::default());
@@ -195,44 +195,44 @@ impl World {
 
     /// Disables LCP echoes. They are not retransmitted, so with 10 % loss about one idle session in 1,000
     /// would miss three in a row.
-    pub fn send_no_echoes(&mut self) {
+    pub(crate) fn send_no_echoes(&mut self) {
         self.configure(|config| config.ppp.echo_interval = Duration::ZERO);
     }
 
     /// Changes the configuration, before the first LAC dials.
-    pub fn configure(&mut self, change: impl FnOnce(&mut Config)) {
+    pub(crate) fn configure(&mut self, change: impl FnOnce(&mut Config)) {
         let mut config = Config::clone(&self.lns.shared.config.load());
         change(&mut config);
         self.lns.shared.config.store(Arc::new(config));
     }
 
-    pub fn table(&self) -> &Table {
+    pub(crate) fn table(&self) -> &Table {
         self.lns.table.replica().table()
     }
 
     /// The tunnels that have an actor.
-    pub fn tunnels(&self) -> Vec<TunnelId> {
+    pub(crate) fn tunnels(&self) -> Vec<TunnelId> {
         self.lns.tunnels().collect()
     }
 
     /// The sessions that have an actor.
-    pub fn sessions(&self) -> Vec<SessionIds> {
+    pub(crate) fn sessions(&self) -> Vec<SessionIds> {
         self.lns.sessions().collect()
     }
 
     /// How often a tunnel was restored because the table had rejected its change, plus how often a tunnel or
     /// session actor was restarted after a panic.
-    pub fn actor_restarts(&self) -> u64 {
+    pub(crate) fn actor_restarts(&self) -> u64 {
         let counters = [Counter::TunnelRebirths, Counter::TunnelActorRestarts, Counter::SessionActorRestarts];
         counters.map(|counter| self.metrics.get(counter)).iter().sum()
     }
 
     /// Adds a LAC that opens a tunnel with the ID `tunnel` and then places `calls` calls.
-    pub fn add_lac(&mut self, tunnel: u16, calls: u16) -> usize {
+    pub(crate) fn add_lac(&mut self, tunnel: u16, calls: u16) -> usize {
         self.add_lac_with(tunnel, calls, Settings::default())
     }
 
-    pub fn add_lac_with(&mut self, tunnel: u16, calls: u16, settings: Settings) -> usize {
+    pub(crate) fn add_lac_with(&mut self, tunnel: u16, calls: u16, settings: Settings) -> usize {
         let lac = self.lacs.len();
         let address = SocketAddr::from((Ipv4Addr::from(0xc633_6400 + u32::from(tunnel)), 1701));
         self.lacs.push(Lac::new(self.now, address, tunnel, calls, settings));
@@ -242,12 +242,12 @@ impl World {
     }
 
     /// Opens another tunnel from the address and port of `lac`.
-    pub fn add_lac_at(&mut self, lac: usize, tunnel: u16) -> usize {
+    pub(crate) fn add_lac_at(&mut self, lac: usize, tunnel: u16) -> usize {
         self.push_lac(self.lacs[lac].address, tunnel)
     }
 
     /// Adds a LAC with a different address and port.
-    pub fn add_lac_elsewhere(&mut self, tunnel: u16) -> usize {
+    pub(crate) fn add_lac_elsewhere(&mut self, tunnel: u16) -> usize {
         self.push_lac(SocketAddr::from(([203, 0, 113, 9], 40_000)), tunnel)
     }
 
@@ -257,16 +257,16 @@ impl World {
         self.lacs.len() - 1
     }
 
-    pub fn stop_table_time(&mut self) {
+    pub(crate) fn stop_table_time(&mut self) {
         self.table_time_runs = false;
     }
 
-    pub fn start_table_time(&mut self) {
+    pub(crate) fn start_table_time(&mut self) {
         self.table_time_runs = true;
     }
 
     /// Discards the LAC's state, and opens a new tunnel with the same ID and port.
-    pub fn restart_lac(&mut self, lac: usize, calls: u16) {
+    pub(crate) fn restart_lac(&mut self, lac: usize, calls: u16) {
         let tunnel = self.lacs[lac].line.connection.local().get();
         for session in self.lacs[lac].line.calls.keys() {
             self.timers.set(Timer::Client(lac, *session), None);
@@ -276,13 +276,13 @@ impl World {
     }
 
     /// Runs `act` on a LAC and sends the resulting messages.
-    pub fn at_lac(&mut self, lac: usize, act: impl FnOnce(&mut Lac, Duration)) {
+    pub(crate) fn at_lac(&mut self, lac: usize, act: impl FnOnce(&mut Lac, Duration)) {
         act(&mut self.lacs[lac], self.now);
         self.flush_lac(lac);
     }
 
     /// Runs `act` on a subscriber's PPP client and sends the resulting frames.
-    pub fn at_client(
+    pub(crate) fn at_client(
         &mut self,
         lac: usize,
         session: u16,
@@ -294,12 +294,12 @@ impl World {
     }
 
     /// Sends a raw datagram from the LAC's address, bypassing its control connection.
-    pub fn inject(&mut self, lac: usize, datagram: Vec<u8>) {
+    pub(crate) fn inject(&mut self, lac: usize, datagram: Vec<u8>) {
         self.schedule(NETWORK_DELAY, ArrivingMessage::Lns { lac, datagram });
     }
 
     /// Sends an exact copy of the LAC's SCCRQ.
-    pub fn repeat_sccrq(&mut self, lac: usize) {
+    pub(crate) fn repeat_sccrq(&mut self, lac: usize) {
         let local = self.lacs[lac].line.connection.local();
         let mut again = Connection::initiate(Settings::default(), self.now, local);
         again.accept(self.now, again.progress());
@@ -309,12 +309,18 @@ impl World {
 
     /// Sends a message with the LAC's next Ns, bypassing its control connection. The LAC's own next message
     /// is then out of sequence.
-    pub fn inject_message(&mut self, lac: usize, session: Option<SessionId>, message: Message) {
+    pub(crate) fn inject_message(&mut self, lac: usize, session: Option<SessionId>, message: Message) {
         self.inject_ahead(lac, session, message, 0);
     }
 
     /// Like `inject_message`, but skips `ahead` sequence numbers.
-    pub fn inject_ahead(&mut self, lac: usize, session: Option<SessionId>, message: Message, ahead: u16) {
+    pub(crate) fn inject_ahead(
+        &mut self,
+        lac: usize,
+        session: Option<SessionId>,
+        message: Message,
+        ahead: u16,
+    ) {
         let connection = &self.lacs[lac].line.connection;
         let progress = connection.progress();
         let header = ControlHeader {
@@ -327,14 +333,14 @@ impl World {
     }
 
     /// Returns the number of control messages that the LNS has sent.
-    pub fn control_messages_sent(&self) -> usize {
+    pub(crate) fn control_messages_sent(&self) -> usize {
         let control = |octets: &&Vec<u8>| matches!(header::decode(octets), Ok(Packet::Control(_)));
         self.sent.iter().filter(control).count()
     }
 
     /// Raises the tunnel's generation (its fencing token) in the table, as if another actor had taken the
     /// tunnel over.
-    pub fn reclaim_by_other_actor(&mut self, tunnel: TunnelId) {
+    pub(crate) fn reclaim_by_other_actor(&mut self, tunnel: TunnelId) {
         let generation = self.lns.shared.new_life(tunnel).expect("the node owns all groups");
         let (tunnel_id, reply) = (tunnel.get().into(), holdfast_runtime::table::ProposalReplyTarget::Nobody);
         self.lns.table.propose(reply, Reclaim { tunnel_id, life: generation.get() }.into());
@@ -343,7 +349,7 @@ impl World {
     }
 
     /// Gives the pending Stops their final counters, as accounting does before it sends them.
-    pub fn finalize_stops(&mut self) {
+    pub(crate) fn finalize_stops(&mut self) {
         let last = |sequence| FinalTraffic { sequence, traffic: Some(Default::default()) };
         let records = self.table().outbox().map(|record| last(record.sequence)).collect();
         self.lns
@@ -353,37 +359,42 @@ impl World {
     }
 
     /// Calls the state machine of a tunnel.
-    pub fn at_tunnel(&mut self, tunnel: TunnelId, act: impl FnOnce(&mut Tunnel, Now)) {
+    pub(crate) fn at_tunnel(&mut self, tunnel: TunnelId, act: impl FnOnce(&mut Tunnel, Now)) {
         self.lns.at_tunnel(tunnel, |engine| engine.run(act));
         self.input_done();
         self.run_until_idle();
     }
 
     /// Calls the state machine of a session.
-    pub fn at_session(&mut self, tunnel: TunnelId, session: SessionId, act: impl FnOnce(&mut Session, Now)) {
+    pub(crate) fn at_session(
+        &mut self,
+        tunnel: TunnelId,
+        session: SessionId,
+        act: impl FnOnce(&mut Session, Now),
+    ) {
         self.lns.at_session((tunnel, session), |engine| engine.run(act));
         self.input_done();
         self.run_until_idle();
     }
 
     /// The only tunnel of the LNS.
-    pub fn tunnel(&self) -> TunnelId {
+    pub(crate) fn tunnel(&self) -> TunnelId {
         let (id, _) = self.table().tunnels().next().expect("a tunnel in the table");
         id
     }
 
-    pub fn state(&self, tunnel: TunnelId) -> TunnelState {
+    pub(crate) fn state(&self, tunnel: TunnelId) -> TunnelState {
         self.table().tunnel(tunnel).expect("in the table").row().state()
     }
 
-    pub fn run_for(&mut self, duration: Duration) {
+    pub(crate) fn run_for(&mut self, duration: Duration) {
         let end = self.now + duration;
         while self.step_until(end) {}
         self.set_time(end);
     }
 
     /// Runs until `done`; panics if that takes longer than `limit`.
-    pub fn run_until(&mut self, limit: Duration, mut done: impl FnMut(&Self) -> bool) {
+    pub(crate) fn run_until(&mut self, limit: Duration, mut done: impl FnMut(&Self) -> bool) {
         let end = self.now + limit;
         while !done(self) {
             assert!(self.step_until(end), "not done after {limit:?}");

@@ -26,13 +26,13 @@ macro_rules! show {
     )*};
 }
 
-pub fn open(directory: &Path) -> Replica {
+pub(crate) fn open(directory: &Path) -> Replica {
     let log = DiskLog::open(directory).expect("the log opens");
     let opened = Replica::open(ReplicaConfig::single(NodeId::new(1), 1), log);
     opened.expect("the log replays").0
 }
 
-pub fn table(table: &Table) -> String {
+pub(crate) fn table(table: &Table) -> String {
     // The digest covers the encoding of all fields, including those that are not shown.
     let mut text = format!("version {}, digest {:016x}\n", table.version(), table.digest());
     for (address, length) in table.shared_networks().iter() {

@@ -20,20 +20,20 @@ use crate::radius::{AttributeTooLong, Builder};
 
 /// Acct-Status-Type.
 pub(super) mod status {
-    pub const START: u32 = 1;
-    pub const STOP: u32 = 2;
-    pub const INTERIM_UPDATE: u32 = 3;
-    pub const ACCOUNTING_ON: u32 = 7;
-    pub const ACCOUNTING_OFF: u32 = 8;
-    pub const TUNNEL_LINK_START: u32 = 12;
-    pub const TUNNEL_LINK_STOP: u32 = 13;
+    pub(crate) const START: u32 = 1;
+    pub(crate) const STOP: u32 = 2;
+    pub(crate) const INTERIM_UPDATE: u32 = 3;
+    pub(crate) const ACCOUNTING_ON: u32 = 7;
+    pub(crate) const ACCOUNTING_OFF: u32 = 8;
+    pub(crate) const TUNNEL_LINK_START: u32 = 12;
+    pub(crate) const TUNNEL_LINK_STOP: u32 = 13;
 }
 
 /// Acct-Authentic.
 pub(super) mod authentic {
-    pub const RADIUS: u32 = 1;
-    pub const LOCAL: u32 = 2;
-    pub const REMOTE: u32 = 3;
+    pub(crate) const RADIUS: u32 = 1;
+    pub(crate) const LOCAL: u32 = 2;
+    pub(crate) const REMOTE: u32 = 3;
 }
 
 /// The NAS settings for accounting records. They are identical on all nodes of a cluster.
@@ -47,16 +47,9 @@ pub struct NasAccountingSettings {
     pub tunnel_links: bool,
 }
 
-/// Builds an Accounting-Request. The error names the attribute that does not fit.
+/// Builds an Accounting-Request, with the name of the session's VRF unless that is the default one. The error names
+/// the attribute that does not fit.
 pub fn build_accounting_request(
-    nas: &NasAccountingSettings,
-    request: &Request,
-) -> Result<RequestContent, AttributeTooLong> {
-    build_in_vrf(nas, request, None)
-}
-
-/// Like [`build_accounting_request`], with the name of the session's VRF unless that is the default one.
-pub fn build_in_vrf(
     nas: &NasAccountingSettings,
     request: &Request,
     vrf: Option<&str>,

@@ -29,8 +29,8 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 
 use self::ignored_records::RecordBackoff;
-pub use self::ignored_records::{IGNORED_RECORD_TIMEOUT, IgnoredRecordWarning, UnansweredRecords};
-pub use self::late_updates::{DeliveryNotice, HeldStopPolicy, SERVER_PROCESSING_TIME, StopEvent};
+pub use self::ignored_records::{IgnoredRecordWarning, UnansweredRecords};
+pub use self::late_updates::{DeliveryNotice, HeldStopPolicy, StopEvent};
 use self::late_updates::{LateUpdates, StopProgress};
 use self::server_group::{Flight, ServerGroup};
 
@@ -45,7 +45,7 @@ pub const WINDOW: usize = 64;
 
 /// Maximum queued Interim-Updates per server group. The excess is dropped, because later updates supersede
 /// it.
-pub const INTERIMS_MAX: usize = 65_536;
+pub(crate) const INTERIMS_MAX: usize = 65_536;
 
 /// Identifies a request when its outcome is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -17,10 +17,10 @@ use super::Sender;
 
 /// Time allowed for the packet threads to apply the removal of a session. A thread that takes longer has
 /// stalled, and discards its backlog.
-pub const PACKET_DRAIN_TIME: Duration = Duration::from_millis(500);
+pub(crate) const PACKET_DRAIN_TIME: Duration = Duration::from_millis(500);
 
 /// How long the owner waits for members that have not reported their final counters for a Stop.
-pub const MEMBER_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const MEMBER_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long Stops wait after an outage. When a partition heals, a quorum forms before the last members have
 /// reconnected, and only those members know what they forwarded during the outage.

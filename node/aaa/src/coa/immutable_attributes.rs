@@ -46,7 +46,7 @@ struct CurrentSession<'c> {
 
 /// Returns whether this is an attribute that cannot change, but that a request may contain with the session's
 /// current value. [`check`] compares the value.
-pub fn is_repeatable(item: &ClassifiedAttribute<'_>) -> bool {
+pub(crate) fn is_repeatable(item: &ClassifiedAttribute<'_>) -> bool {
     match item.action {
         Action::Network(_)
         | Action::Vrf
@@ -59,7 +59,7 @@ pub fn is_repeatable(item: &ClassifiedAttribute<'_>) -> bool {
 }
 
 /// Returns whether the attribute has the constant value that every accounting record carries.
-pub fn is_constant(item: &ClassifiedAttribute<'_>) -> bool {
+pub(crate) fn is_constant(item: &ClassifiedAttribute<'_>) -> bool {
     let value = match (item.whole.vendor, item.whole.kind) {
         (None, attribute::NAS_PORT_TYPE) => NAS_PORT_TYPE_VIRTUAL,
         (None, attribute::SERVICE_TYPE) => service_type::FRAMED,

@@ -93,7 +93,7 @@ fn interface_id(row: &SessionRow) -> Option<&[u8]> {
 }
 
 /// Returns whether the attribute identifies a session or the NAS, rather than requesting a change.
-pub fn is_identification_attribute(kind: u8) -> bool {
+pub(crate) fn is_identification_attribute(kind: u8) -> bool {
     identifies_session(kind) || identifies_nas(kind)
 }
 

@@ -11,7 +11,7 @@ const ENCAPSULATION: u32 = 144;
 const INTERWORKED: u32 = 254;
 
 /// Appends the RADIUS attributes for a session's access line AVPs.
-pub fn append_attributes<'a>(packet: &mut Builder, line: impl IntoIterator<Item = &'a LineAttribute>) {
+pub(crate) fn append_attributes<'a>(packet: &mut Builder, line: impl IntoIterator<Item = &'a LineAttribute>) {
     for LineAttribute { number, value } in line {
         let Ok(kind) = u8::try_from(*number) else { continue };
         match (*number, &value[..]) {

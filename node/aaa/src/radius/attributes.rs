@@ -8,9 +8,9 @@ use ipnet::Ipv6Net;
 use super::error::AttributeValueError;
 
 /// Size of an attribute's Type and Length fields.
-pub const ATTRIBUTE_HEADER: usize = 2;
+pub(crate) const ATTRIBUTE_HEADER: usize = 2;
 /// Maximum length of an attribute value in octets.
-pub const MAX_VALUE_LEN: usize = 253;
+pub(crate) const MAX_VALUE_LEN: usize = 253;
 /// The highest valid tag value (RFC 2868 §3.1).
 pub(super) const LAST_TAG: u8 = 0x1f;
 

@@ -17,7 +17,7 @@ use super::packet::{HEADER, Packet};
 /// Octets of a digest, of an authenticator and of a block of a hidden value.
 const BLOCK: usize = 16;
 /// Maximum length of a User-Password in octets (RFC 2865 §5.2).
-pub const MAX_PASSWORD_LEN: usize = 128;
+pub(crate) const MAX_PASSWORD_LEN: usize = 128;
 
 /// Computes MD5 over the packet and the secret, with `authenticator` in the Authenticator field. Pass the
 /// request's authenticator to get a Response Authenticator, or zeros to get the Request Authenticator of a
@@ -93,7 +93,7 @@ pub fn verify_reply<'a>(
 }
 
 /// Returns whether the packet has a Message-Authenticator, without verifying it.
-pub fn has_message_authenticator(packet: &Packet<'_>) -> bool {
+pub(crate) fn has_message_authenticator(packet: &Packet<'_>) -> bool {
     packet.first(attribute::MESSAGE_AUTHENTICATOR).is_some()
 }
 
@@ -125,7 +125,11 @@ fn check_message_authenticator(
 
 /// Encodes a User-Password value (RFC 2865 §5.2), padded with zeros to full blocks. Returns `None` if the
 /// password is too long.
-pub fn hide_password(password: &[u8], secret: &[u8], request_authenticator: &[u8; 16]) -> Option<Vec<u8>> {
+pub(crate) fn hide_password(
+    password: &[u8],
+    secret: &[u8],
+    request_authenticator: &[u8; 16],
+) -> Option<Vec<u8>> {
     if password.len() > MAX_PASSWORD_LEN {
         return None;
     }
@@ -136,7 +140,8 @@ pub fn hide_password(password: &[u8], secret: &[u8], request_authenticator: &[u8
 }
 
 /// Reverses [`hide_password`] and removes the padding. Returns `None` if the value has an invalid length.
-pub fn reveal_password(
+#[cfg(test)]
+pub(crate) fn reveal_password(
     hidden: &[u8],
     secret: &[u8],
     request_authenticator: &[u8; 16],
@@ -169,7 +174,7 @@ pub fn hide_tunnel_password(
 }
 
 /// Reverses [`hide_tunnel_password`]. Returns `None` if the value is malformed.
-pub fn reveal_tunnel_password(
+pub(crate) fn reveal_tunnel_password(
     value: &[u8],
     secret: &[u8],
     request_authenticator: &[u8; 16],
@@ -190,7 +195,7 @@ pub fn reveal_tunnel_password(
 /// Returns a copy of a verified reply with its Tunnel-Passwords and MPPE keys (RFC 2548 §2.4.2) decrypted.
 /// Each value then consists of a zero salt, a length octet and the clear text. A value that cannot be
 /// decrypted is overwritten with zeros.
-pub fn reveal_salted(reply: &Packet<'_>, secret: &[u8], request_authenticator: &[u8; 16]) -> Vec<u8> {
+pub(crate) fn reveal_salted(reply: &Packet<'_>, secret: &[u8], request_authenticator: &[u8; 16]) -> Vec<u8> {
     let mut octets = reply.octets().to_vec();
     for outer in reply.attributes() {
         let is_key = |a: &Attribute<'_>| {

@@ -37,7 +37,7 @@ impl Builder {
     }
 
     /// Changes the packet's Identifier.
-    pub fn set_id(&mut self, id: u8) -> &mut Self {
+    pub(crate) fn set_id(&mut self, id: u8) -> &mut Self {
         self.octets[1] = id;
         self
     }
@@ -113,7 +113,7 @@ impl Builder {
     }
 
     /// Appends an attribute, truncated to the maximum length. Use this for externally supplied values.
-    pub fn clipped(&mut self, kind: u8, value: &[u8]) -> &mut Self {
+    pub(crate) fn clipped(&mut self, kind: u8, value: &[u8]) -> &mut Self {
         self.octets(kind, &value[..value.len().min(MAX_VALUE_LEN)])
     }
 
@@ -146,7 +146,7 @@ impl Builder {
 
     /// Finishes an Access-Request or Status-Server packet with a random authenticator. Appends
     /// Message-Authenticator, unless space was already reserved for it.
-    pub fn finish_access(
+    pub(crate) fn finish_access(
         &mut self,
         secret: &[u8],
         random_authenticator: [u8; 16],

@@ -41,7 +41,7 @@ type ParseResult<T> = Result<T, &'static str>;
 
 /// One entry of an access list.
 #[derive(Clone, Debug)]
-pub struct AclEntry {
+pub(crate) struct AclEntry {
     permits: bool,
     protocol: String,
     from: AclEndpoint,
@@ -58,7 +58,7 @@ struct AclEndpoint {
 }
 
 /// Whether the value of an `inacl` or `outacl` pair is an entry, and not the name of a list.
-pub fn is_entry(text: &str) -> bool {
+pub(crate) fn is_entry(text: &str) -> bool {
     let mut words = text.split_ascii_whitespace();
     let first = words.next().unwrap_or_default();
     words.next().is_some() && ["permit", "deny", "remark"].iter().any(|word| first.eq_ignore_ascii_case(word))
@@ -66,7 +66,7 @@ pub fn is_entry(text: &str) -> bool {
 
 impl AclEntry {
     /// Returns the implicit deny at the end of every Cisco access list.
-    pub fn deny_all() -> Self {
+    pub(crate) fn deny_all() -> Self {
         Self {
             permits: false,
             protocol: "ip".to_owned(),
@@ -77,7 +77,7 @@ impl AclEntry {
     }
 
     /// Reads an entry; `None` for a remark.
-    pub fn parse(text: &str, family: Family) -> ParseResult<Option<Self>> {
+    pub(super) fn parse(text: &str, family: Family) -> ParseResult<Option<Self>> {
         let text = text.to_ascii_lowercase();
         let mut words = text.split_ascii_whitespace().peekable();
         let mut entry = Self::deny_all();
@@ -107,7 +107,7 @@ impl AclEntry {
 
     /// Formats the entry as a filter rule. `any` matches only the family `only` if that is set, and both
     /// families otherwise.
-    pub fn rule(&self, direction: Direction, only: Option<Family>) -> String {
+    pub(super) fn rule(&self, direction: Direction, only: Option<Family>) -> String {
         let end = |end: &AclEndpoint| match (end.net, only) {
             (Some(net), _) => format!("{net}{}", end.ports),
             (None, Some(Family::V4)) => format!("0.0.0.0/0{}", end.ports),

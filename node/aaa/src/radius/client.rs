@@ -39,7 +39,8 @@ mod tls_watchdog;
 
 pub use dead_server_detection::Health;
 pub use discarded_reply::DiscardedReply;
-pub use endpoint::{EndpointId, ServerCounters};
+pub use endpoint::EndpointId;
+pub(crate) use endpoint::ServerCounters;
 pub use identifiers::SOCKETS_MAX;
 pub use settings::{AuthOrAccounting, EndpointSettings, Settings};
 

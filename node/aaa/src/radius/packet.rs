@@ -9,7 +9,7 @@
 
 use holdfast_config::radius_attributes::dictionary::Code;
 
-pub use super::attributes::ATTRIBUTE_HEADER;
+pub(crate) use super::attributes::ATTRIBUTE_HEADER;
 use super::attributes::Attribute;
 use super::error::PacketParseError;
 
@@ -76,12 +76,12 @@ impl<'a> Packet<'a> {
     }
 
     /// Iterates over the non-empty attributes, with the offset of each value in the packet.
-    pub fn with_offsets(&self) -> impl Iterator<Item = (usize, Attribute<'a>)> + use<'a> {
+    pub(crate) fn with_offsets(&self) -> impl Iterator<Item = (usize, Attribute<'a>)> + use<'a> {
         self.walk().filter(|(_, attribute)| !attribute.value.is_empty())
     }
 
     /// Iterates over all attributes in order, including empty ones.
-    pub fn with_empty(&self) -> impl Iterator<Item = Attribute<'a>> + use<'a> {
+    pub(crate) fn with_empty(&self) -> impl Iterator<Item = Attribute<'a>> + use<'a> {
         self.walk().map(|(_, attribute)| attribute)
     }
 

@@ -16,7 +16,7 @@ const WITHOUT_LIMIT: &str = "has no effect without Session-Octets-Limit";
 
 /// Collects the quota attributes of one packet.
 #[derive(Debug, Default)]
-pub struct QuotaCollector {
+pub(crate) struct QuotaCollector {
     /// By vendor and direction. Session-Octets-Limit has neither.
     volumes: BTreeMap<(Option<u32>, Option<Direction>), Volume>,
     /// The directions that Octets-Direction selects.
@@ -31,7 +31,7 @@ struct Volume {
 
 impl QuotaCollector {
     /// Reads one attribute.
-    pub fn take(&mut self, item: &ClassifiedAttribute<'_>, kind: QuotaAttribute) -> Outcome {
+    pub(crate) fn take(&mut self, item: &ClassifiedAttribute<'_>, kind: QuotaAttribute) -> Outcome {
         let value = match item.value.u32() {
             Ok(value) => u64::from(value),
             Err(_) if unsupported::is_zero(item) => 0,
@@ -49,7 +49,7 @@ impl QuotaCollector {
     }
 
     /// The limits that the packet sets, or `None` if it mentions none.
-    pub fn finish(self, findings: &mut [AttributeResult<'_>]) -> Option<QuotaLimits> {
+    pub(crate) fn finish(self, findings: &mut [AttributeResult<'_>]) -> Option<QuotaLimits> {
         if !self.volumes.contains_key(&(None, None)) {
             let unused = findings.iter_mut().filter(|finding| {
                 finding.item.action == Action::Quota(QuotaAttribute::SessionDirection)
@@ -94,7 +94,7 @@ impl QuotaCollector {
 }
 
 /// Turns a quota attribute into an unsupported one, unless a quota `is_available`.
-pub fn if_available(mut item: ClassifiedAttribute<'_>, is_available: bool) -> ClassifiedAttribute<'_> {
+pub(crate) fn if_available(mut item: ClassifiedAttribute<'_>, is_available: bool) -> ClassifiedAttribute<'_> {
     if let (Action::Quota(kind), false) = (item.action, is_available) {
         item.effect = NOT_FINALIZED;
         item.action = match kind {
@@ -106,7 +106,7 @@ pub fn if_available(mut item: ClassifiedAttribute<'_>, is_available: bool) -> Cl
 }
 
 /// Whether the attribute is a data volume in a format that Holdfast does not read.
-pub fn is_unreadable(item: &ClassifiedAttribute<'_>) -> bool {
+pub(crate) fn is_unreadable(item: &ClassifiedAttribute<'_>) -> bool {
     match item.action {
         Action::Unsupported(UnsupportedRestriction::ControlInfo) => item.value.value.starts_with(b"QV"),
         action => action == Action::Unsupported(UnsupportedRestriction::Quota),

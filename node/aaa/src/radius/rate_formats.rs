@@ -14,7 +14,7 @@ const MAX_RATE: u64 = 400_000_000_000;
 const ZTE_KILOBITS_MAX: u64 = 1_000_000;
 
 /// One kbit/s in bit/s.
-pub const KILO: u64 = 1_000;
+pub(crate) const KILO: u64 = 1_000;
 const SEPARATORS: [char; 3] = ['/', '\\', ':'];
 const INVALID_RATE: &str = "must be a rate between 1 kbit/s and 400 Gbit/s, or 0 for no limit";
 
@@ -22,7 +22,7 @@ type ParseResult<T> = Result<T, &'static str>;
 
 /// The rate limit of one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RateAndBurst {
+pub(crate) struct RateAndBurst {
     /// Rate in bit/s, or 0 for unlimited.
     pub rate: u64,
     /// Burst size in bytes, or 0 for the rate's default.
@@ -31,7 +31,7 @@ pub struct RateAndBurst {
 
 /// A rate limit in Cisco's or mpd's format, which may apply to only a part of the traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ScopedRateLimit {
+pub(crate) struct ScopedRateLimit {
     /// Upstream or downstream.
     pub direction: Direction,
     /// The rate and burst.
@@ -42,7 +42,7 @@ pub struct ScopedRateLimit {
 
 /// The packets that a [`ScopedRateLimit`] is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RateLimitScope {
+pub(crate) enum RateLimitScope {
     /// All of the subscriber's traffic.
     All,
     /// Packets that match an access list. accel-ppp reads the list number as a time range instead, so a reply
@@ -54,7 +54,7 @@ pub enum RateLimitScope {
 
 impl RateAndBurst {
     /// Creates a limit of `count` times `unit` bit/s, and checks its range.
-    pub fn new(count: u64, unit: u64) -> ParseResult<Self> {
+    pub(crate) fn new(count: u64, unit: u64) -> ParseResult<Self> {
         match count.checked_mul(unit) {
             Some(rate @ (0 | MIN_RATE..=MAX_RATE)) => Ok(Self { rate, burst: 0 }),
             _ => Err(INVALID_RATE),
@@ -62,7 +62,7 @@ impl RateAndBurst {
     }
 
     /// Parses a number in `unit` bit/s, or with one of the suffixes B, K, M and G.
-    pub fn parse(text: &str, unit: u64) -> ParseResult<Self> {
+    pub(crate) fn parse(text: &str, unit: u64) -> ParseResult<Self> {
         let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
         let unit = match text[digits.len()..].to_ascii_lowercase().as_str() {
             "" => unit,
@@ -78,21 +78,21 @@ impl RateAndBurst {
 }
 
 /// Returns whether a Filter-Id looks like a rate, even an invalid one, rather than a name.
-pub fn is_rate_like(text: &str) -> bool {
+pub(crate) fn is_rate_like(text: &str) -> bool {
     let is_part = |c: char| c.is_ascii_digit() || SEPARATORS.contains(&c) || "bBkKmMgG".contains(c);
     text.starts_with(|c: char| c.is_ascii_digit()) && text.chars().all(is_part)
 }
 
 /// Parses two rates, or one rate for both directions. Text after a space (MikroTik's bursts and priorities)
 /// is ignored.
-pub fn parse_pair(text: &str, unit: u64) -> ParseResult<[RateAndBurst; 2]> {
+pub(crate) fn parse_pair(text: &str, unit: u64) -> ParseResult<[RateAndBurst; 2]> {
     let text = text.split_ascii_whitespace().next().unwrap_or_default();
     let (first, second) = text.split_once(SEPARATORS).unwrap_or((text, text));
     Ok([RateAndBurst::parse(first, unit)?, RateAndBurst::parse(second, unit)?])
 }
 
 /// Parses `input` or `output`, from the viewpoint of the router's subscriber interface.
-pub fn cisco_direction(word: &str) -> Option<Direction> {
+pub(crate) fn cisco_direction(word: &str) -> Option<Direction> {
     match word.to_ascii_lowercase().as_str() {
         "in" | "input" | "ingress" => Some(Direction::Up),
         "out" | "output" | "egress" => Some(Direction::Down),
@@ -101,7 +101,7 @@ pub fn cisco_direction(word: &str) -> Option<Direction> {
 }
 
 /// Parses the arguments of `rate-limit`: `input|output [access-group N] BIT/S BURST ...`.
-pub fn rate_limit(arguments: &str) -> ParseResult<ScopedRateLimit> {
+pub(super) fn rate_limit(arguments: &str) -> ParseResult<ScopedRateLimit> {
     const WRONG: &str = "must be \"rate-limit output|input [access-group N] BIT/S BURST\"";
     let words: Vec<&str> = arguments.split_ascii_whitespace().collect();
     let (direction, rest) = words.split_first().ok_or(WRONG)?;
@@ -124,7 +124,7 @@ pub fn rate_limit(arguments: &str) -> ParseResult<ScopedRateLimit> {
 
 /// Parses the arguments of `traffic-shape`: `rate BIT/S ...` or `group N BIT/S ...`. The limit is always
 /// downstream, because a router shapes only its output.
-pub fn traffic_shape(arguments: &str) -> ParseResult<ScopedRateLimit> {
+pub(crate) fn traffic_shape(arguments: &str) -> ParseResult<ScopedRateLimit> {
     let (traffic, rate) = match arguments.split_ascii_whitespace().collect::<Vec<_>>()[..] {
         ["rate", rate, ..] => (RateLimitScope::All, rate),
         ["group", _, rate, ..] => (RateLimitScope::Class, rate),
@@ -135,7 +135,7 @@ pub fn traffic_shape(arguments: &str) -> ParseResult<ScopedRateLimit> {
 
 /// Parses `add-class(sub,(CLASSES),ACTION,...)`. Returns `None` unless the actions include `shape(RATE)` or
 /// `police(RATE,...)`.
-pub fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Option<ScopedRateLimit>> {
+pub(crate) fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Option<ScopedRateLimit>> {
     const WRONG: &str = "must be \"add-class(sub,(class-default),shape(BIT/S))\", or the same with police()";
     let text = text.split_ascii_whitespace().collect::<String>().to_ascii_lowercase();
     let classes = text.strip_prefix("add-class(sub,(").ok_or(WRONG)?;
@@ -161,7 +161,7 @@ pub fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Opt
 
 /// Parses the text after the `Q` of Cisco-Account-Info: `U;BIT/S[;BURST[;BURST]];D;BIT/S[;BURST[;BURST]]`.
 /// One direction may be omitted.
-pub fn account_info(text: &str) -> ParseResult<Vec<(Direction, RateAndBurst)>> {
+pub(crate) fn account_info(text: &str) -> ParseResult<Vec<(Direction, RateAndBurst)>> {
     const WRONG: &str = "must be \"QU;BIT/S;D;BIT/S\", with optional bursts";
     let mut limits = Vec::new();
     let mut fields = text.split(';').map(str::trim).filter(|field| !field.is_empty()).peekable();
@@ -179,7 +179,7 @@ pub fn account_info(text: &str) -> ParseResult<Vec<(Direction, RateAndBurst)>> {
 
 /// Parses mpd's `in|out#NUMBER[#NAME]=all [shape|rate-limit BIT/S [BURST [BURST]]] [pass]`. The bursts are
 /// ignored.
-pub fn mpd_limit(text: &str) -> ParseResult<ScopedRateLimit> {
+pub(crate) fn mpd_limit(text: &str) -> ParseResult<ScopedRateLimit> {
     const WRONG: &str = "must be \"in|out#N=all shape|rate-limit BIT/S\"; use a [[filter]] to block traffic";
     let (head, rule) = text.split_once('=').ok_or(WRONG)?;
     let (direction, _) = head.split_once('#').ok_or(WRONG)?;
@@ -201,7 +201,7 @@ pub fn mpd_limit(text: &str) -> ParseResult<ScopedRateLimit> {
 
 /// Converts a ZTE rate from kbit/s, and rejects ambiguous values. ABillS sends kbit/s, but ToughRADIUS sends
 /// bit/s, and reading that as kbit/s would lift the limit.
-pub fn zte(value: u64) -> ParseResult<RateAndBurst> {
+pub(crate) fn zte(value: u64) -> ParseResult<RateAndBurst> {
     match value {
         0..=ZTE_KILOBITS_MAX => RateAndBurst::new(value, KILO),
         _ => {
@@ -211,7 +211,7 @@ pub fn zte(value: u64) -> ParseResult<RateAndBurst> {
 }
 
 /// The stricter of two limits.
-pub fn stricter(one: RateAndBurst, other: RateAndBurst) -> RateAndBurst {
+pub(crate) fn stricter(one: RateAndBurst, other: RateAndBurst) -> RateAndBurst {
     match one.rate == 0 || (other.rate != 0 && other.rate < one.rate) {
         true => other,
         false => one,

@@ -47,7 +47,7 @@ impl Default for AttributeContext<'_> {
 
 /// Collects the service attributes of one packet: those that set rate limits, policies or filters.
 #[derive(Debug)]
-pub struct RateAndFilterCollector<'c> {
+pub(crate) struct RateAndFilterCollector<'c> {
     context: AttributeContext<'c>,
     rates: RateCollector,
     access: FilterCollector,
@@ -57,7 +57,7 @@ pub struct RateAndFilterCollector<'c> {
 
 /// The rate limits, policies and filters that a packet sets.
 #[derive(Debug)]
-pub struct RequestedRatesAndFilters {
+pub(crate) struct RequestedRatesAndFilters {
     /// The service settings. A rate that the packet does not set is 0.
     pub service: ServiceSettings,
     /// The rate limit for the upload, if the packet sets one.
@@ -73,7 +73,7 @@ type ApplyResult = Result<Outcome, &'static str>;
 
 impl<'c> RateAndFilterCollector<'c> {
     /// Creates an empty collector.
-    pub fn new(context: AttributeContext<'c>) -> Self {
+    pub(crate) fn new(context: AttributeContext<'c>) -> Self {
         Self {
             context,
             rates: RateCollector::default(),
@@ -85,7 +85,7 @@ impl<'c> RateAndFilterCollector<'c> {
     /// Applies an attribute that sets a rate limit, policy or filter according to the attribute table or a
     /// `[[rate_attribute]]`. Returns `None` for any other attribute. `index` is its index in the `findings`
     /// that `finish` receives.
-    pub fn take(&mut self, index: usize, item: &ClassifiedAttribute<'_>) -> Option<Outcome> {
+    pub(crate) fn take(&mut self, index: usize, item: &ClassifiedAttribute<'_>) -> Option<Outcome> {
         self.rates.source = RateLimitSource { place: index, is_configured: false };
         let taken = match (self.apply_configured_rate(item), item.action) {
             (Some(taken), _) => taken,
@@ -96,7 +96,7 @@ impl<'c> RateAndFilterCollector<'c> {
     }
 
     /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
-    pub fn finish(self, findings: &mut [AttributeResult<'_>]) -> RequestedRatesAndFilters {
+    pub(crate) fn finish(self, findings: &mut [AttributeResult<'_>]) -> RequestedRatesAndFilters {
         let mut correct = |index: usize, outcome| {
             if !matches!(findings[index].outcome, Outcome::Rejected(_)) {
                 findings[index].outcome = outcome;

@@ -26,7 +26,8 @@ use super::rates_and_filters::{self, AttributeContext};
 use super::unsupported::{self, PART_OF_VOLUME};
 use crate::policy::UnknownPolicy;
 
-pub use timeouts::{interim_interval, merge_expiry, merge_timeout};
+pub use timeouts::interim_interval;
+pub(crate) use timeouts::{merge_expiry, merge_timeout};
 
 /// Maximum combined length of the Reply-Messages in bytes, which is what fits into a PAP Ack or Nak
 /// (RFC 1334 §2.2.2).

@@ -16,11 +16,12 @@ use super::authenticator;
 use super::builder::Builder;
 use super::error::AttributeTooLong;
 pub use attempt_log::AttemptLog;
-pub use nas_and_session_attributes::{NasIdentity, ReportedSessionInfo, nas_attributes, session_attributes};
+pub(crate) use nas_and_session_attributes::session_attributes;
+pub use nas_and_session_attributes::{NasIdentity, ReportedSessionInfo, nas_attributes};
 pub(super) use realm_hash::RealmHash;
 
 /// The User-Name in [`RequestContent::login_check`].
-pub const CHECK_USER: &str = "holdfast-reachability-check";
+pub(crate) const CHECK_USER: &str = "holdfast-reachability-check";
 
 /// The server-independent part of a request, without identifier, authenticator and secret. It is encoded
 /// separately for each server.

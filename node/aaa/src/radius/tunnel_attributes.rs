@@ -17,7 +17,7 @@ use super::attributes::Attribute;
 use super::classification::split_pair;
 
 /// The keys of Cisco's `vpdn:` pairs that [`read`] understands.
-pub const VPDN_KEYS: &[&str] = &[
+pub(crate) const VPDN_KEYS: &[&str] = &[
     "tunnel-type",
     "tunnel-medium-type",
     "ip-addresses",
@@ -40,10 +40,12 @@ const NOT_AN_ENDPOINT: &str = "must list addresses or DNS names of LNSs, each wi
 const UNREADABLE_PASSWORD: &str = "must be encrypted with the RADIUS secret (RFC 2868 §3.5) and not be empty";
 
 /// An unusable attribute: its index, and a description of the expected value.
-pub type InvalidAttribute = (usize, &'static str);
+pub(crate) type InvalidAttribute = (usize, &'static str);
 
 /// Returns the usable LNSs in order of preference, and the unusable attributes.
-pub fn read<'a>(attributes: impl Iterator<Item = Attribute<'a>>) -> (Vec<NextLns>, Vec<InvalidAttribute>) {
+pub(super) fn read<'a>(
+    attributes: impl Iterator<Item = Attribute<'a>>,
+) -> (Vec<NextLns>, Vec<InvalidAttribute>) {
     let mut reply = TunnelCollector::default();
     for (position, a) in attributes.enumerate() {
         reply.index = position;

@@ -7,14 +7,14 @@ use super::attribute_results::{AttributeResult, Outcome};
 use super::classification::ClassifiedAttribute;
 
 /// The rejection reason for a volume of 0 that accompanies a non-zero volume, such as the low word of 4 GiB.
-pub const PART_OF_VOLUME: &str = "belongs to a data volume that another attribute sets";
+pub(crate) const PART_OF_VOLUME: &str = "belongs to a data volume that another attribute sets";
 
 /// Substrings that mark the key of a vendor's `KEY=VALUE` attribute as a restriction.
 const RESTRICTING_KEYS: &str = "acl access-list filter redirect url require splash logout vrf vpn-instance \
     rate bandwidth qos polic quota volume octets packets timeout";
 
 /// Rejects an unsupported attribute, unless its value restricts nothing.
-pub fn outcome(item: &ClassifiedAttribute<'_>, kind: UnsupportedRestriction) -> Outcome {
+pub(crate) fn outcome(item: &ClassifiedAttribute<'_>, kind: UnsupportedRestriction) -> Outcome {
     use UnsupportedRestriction::{Block, ControlInfo, Quota, Rate, Setting, Time, Vrf};
     let text = item.value.text();
     match kind {
@@ -37,7 +37,7 @@ fn is_main_vrf(name: &str) -> bool {
 
 /// If any data quota attribute is rejected, also rejects those that are 0. Otherwise a low word of 0 would be
 /// reported as "no limit" although its Gigawords attribute is not 0.
-pub fn join_volumes(findings: &mut [AttributeResult<'_>]) {
+pub(crate) fn join_volumes(findings: &mut [AttributeResult<'_>]) {
     let is_volume = |finding: &AttributeResult<'_>| {
         finding.item.action == Action::Unsupported(UnsupportedRestriction::Quota)
     };
@@ -53,7 +53,7 @@ pub fn join_volumes(findings: &mut [AttributeResult<'_>]) {
 }
 
 /// Returns whether the value is 0, as an integer or as text.
-pub fn is_zero(item: &ClassifiedAttribute<'_>) -> bool {
+pub(crate) fn is_zero(item: &ClassifiedAttribute<'_>) -> bool {
     match item.value.value {
         [0, 0, 0, 0] | b"0" => true,
         // Juniper's per-service limits begin with a tag.

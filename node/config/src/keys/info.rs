@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// The metadata of a configuration key, independent of its Rust type.
 #[derive(Clone, Debug, Default)]
-pub struct KeyInfo {
+pub(crate) struct KeyInfo {
     pub name: &'static str,
     /// Markdown, on one line.
     pub description: String,
@@ -29,7 +29,7 @@ pub struct KeyInfo {
 
 /// What a support bundle shows of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Disclosure {
+pub(crate) enum Disclosure {
     Public,
     PersonalAddresses,
     Personal,
@@ -38,7 +38,7 @@ pub enum Disclosure {
 
 /// The values that a key accepts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum KeyValueType {
+pub(crate) enum KeyValueType {
     #[default]
     Text,
     Boolean,
@@ -58,7 +58,7 @@ pub enum KeyValueType {
 
 /// The behaviour when a key is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum MissingKeyBehaviour {
+pub(crate) enum MissingKeyBehaviour {
     /// The key is required.
     #[default]
     Error,
@@ -70,7 +70,7 @@ pub enum MissingKeyBehaviour {
 
 impl KeyInfo {
     /// Converts a value from the syntax of environment variables to TOML.
-    pub fn to_toml(&self, value: &str) -> String {
+    pub(crate) fn to_toml(&self, value: &str) -> String {
         let item = |item: &str| match self.kind {
             KeyValueType::Boolean | KeyValueType::Number(..) => item.to_owned(),
             _ => format!("\"{item}\""),
@@ -83,7 +83,7 @@ impl KeyInfo {
     }
 
     /// Returns the key's choices, or else its examples, in TOML syntax.
-    pub fn named_values(&self) -> Vec<String> {
+    pub(crate) fn named_values(&self) -> Vec<String> {
         let values: &[&str] = match &self.kind {
             KeyValueType::Boolean => &["true", "false"],
             KeyValueType::Choice(choices) | KeyValueType::OpenChoice(choices) => choices,
@@ -93,7 +93,7 @@ impl KeyInfo {
     }
 
     /// Returns the minimum and the maximum, formatted as in error messages.
-    pub fn range(&self) -> Option<[String; 2]> {
+    pub(crate) fn range(&self) -> Option<[String; 2]> {
         match self.kind {
             KeyValueType::Number(low, high) => Some([low.to_string(), high.to_string()]),
             KeyValueType::Duration(low, high) => Some([low, high].map(crate::values::duration::format)),

@@ -22,7 +22,7 @@ use crate::load::read::{MISSING, Scalar, Section};
 use crate::values::BoundedName;
 
 /// The type of a declared field.
-pub trait FieldValue: Clone + PartialEq + Debug + Send + Sync + 'static {}
+pub(crate) trait FieldValue: Clone + PartialEq + Debug + Send + Sync + 'static {}
 
 impl<T: Clone + PartialEq + Debug + Send + Sync + 'static> FieldValue for T {}
 
@@ -30,7 +30,7 @@ impl<T: Clone + PartialEq + Debug + Send + Sync + 'static> FieldValue for T {}
 type ReadKeyFn<T> = dyn Fn(&mut Section<'_>, &'static str) -> Option<T> + Send + Sync;
 
 /// The declaration of one field.
-pub struct Key<T> {
+pub(crate) struct Key<T> {
     /// Usually one key. If several keys make up the field, a reload reports a change under the first.
     keys: Vec<KeyInfo>,
     read: Box<ReadKeyFn<T>>,
@@ -42,38 +42,38 @@ pub struct Key<T> {
 }
 
 /// A single value that the field's type parses.
-pub fn value<T: Scalar + FieldValue>() -> Key<T> {
+pub(crate) fn value<T: Scalar + FieldValue>() -> Key<T> {
     converted(identity).formatted_with(|value: &T| value.show().unwrap_or_else(|| format!("{value:?}")))
 }
 
 /// A single value that the type `S` parses.
-pub fn converted<S: Scalar + 'static, T: FieldValue>(convert: fn(S) -> T) -> Key<T> {
+pub(crate) fn converted<S: Scalar + 'static, T: FieldValue>(convert: fn(S) -> T) -> Key<T> {
     Key::new(S::KIND, move |s, key| s.optional(key).map(convert))
 }
 
 /// A string that the type `S` validates.
-pub fn text<S: Scalar + 'static>(convert: fn(S) -> String) -> Key<String> {
+pub(crate) fn text<S: Scalar + 'static>(convert: fn(S) -> String) -> Key<String> {
     converted(convert).formatted_with(String::clone)
 }
 
 /// A name of at most `BYTES` bytes.
-pub fn name<const BYTES: usize>() -> Key<String> {
+pub(crate) fn name<const BYTES: usize>() -> Key<String> {
     text(|name: BoundedName<BYTES>| name.0)
 }
 
 /// A list of values that the type of the field's items parses.
-pub fn list<T: Scalar + FieldValue>() -> Key<Vec<T>> {
+pub(crate) fn list<T: Scalar + FieldValue>() -> Key<Vec<T>> {
     list_of(identity)
 }
 
 /// A list of values that the type `S` parses.
-pub fn list_of<S: Scalar + 'static, T: FieldValue>(convert: fn(S) -> T) -> Key<Vec<T>> {
+pub(crate) fn list_of<S: Scalar + 'static, T: FieldValue>(convert: fn(S) -> T) -> Key<Vec<T>> {
     let key = Key::new(S::KIND, move |s, key| Some(s.list(key)?.into_iter().map(convert).collect()));
     key.with(|key| key.is_list = true)
 }
 
 /// A whole number in this range.
-pub fn number<T>(range: RangeInclusive<T>) -> Key<T>
+pub(crate) fn number<T>(range: RangeInclusive<T>) -> Key<T>
 where
     T: FieldValue + Copy + PartialOrd + Display + TryFrom<i64> + TryInto<i64>,
 {
@@ -83,20 +83,20 @@ where
 }
 
 /// A duration with a unit, in this range.
-pub fn duration(range: RangeInclusive<Duration>) -> Key<Duration> {
+pub(crate) fn duration(range: RangeInclusive<Duration>) -> Key<Duration> {
     let kind = KeyValueType::Duration(*range.start(), *range.end());
     Key::new(kind, move |s, key| s.duration(key, range.clone()))
         .formatted_with(|time| crate::values::duration::format(*time))
 }
 
 /// A duration that is written as a number of seconds, in this range.
-pub fn seconds(range: RangeInclusive<u64>) -> Key<Duration> {
+pub(crate) fn seconds(range: RangeInclusive<u64>) -> Key<Duration> {
     number(range).map(Duration::from_secs).formatted_with(|time| time.as_secs().to_string())
 }
 
 /// A secret, and a second key `file_key` that names a file with the secret instead. `what` names the secret in
 /// the description of the second key.
-pub fn secret(file_key: &'static str, file_example: &'static str, what: &str) -> Key<Secret> {
+pub(crate) fn secret(file_key: &'static str, file_example: &'static str, what: &str) -> Key<Secret> {
     let own_key = file_key.trim_end_matches("_file");
     let mut key = Key::new(KeyValueType::Text, move |s, key| s.secret(key, file_key));
     key.keys.push(KeyInfo {
@@ -111,7 +111,7 @@ pub fn secret(file_key: &'static str, file_example: &'static str, what: &str) ->
 }
 
 /// Several keys that make up one value. `combine` may record errors in the section.
-pub fn combined<S: 'static, T: FieldValue>(
+pub(crate) fn combined<S: 'static, T: FieldValue>(
     parts: Box<dyn KeyDeclaration<S>>,
     combine: fn(S, &Section<'_>) -> T,
 ) -> Key<T> {
@@ -122,20 +122,20 @@ pub fn combined<S: 'static, T: FieldValue>(
 }
 
 /// A field that no key sets. The section's rules function, which runs after all keys are read, fills it in.
-pub fn no_key<T: FieldValue + Default>() -> Box<dyn KeyDeclaration<T>> {
+pub(crate) fn no_key<T: FieldValue + Default>() -> Box<dyn KeyDeclaration<T>> {
     Box::new(Key { keys: Vec::new(), ..Key::new(KeyValueType::Text, |_, _| Some(T::default())) })
 }
 
 impl<T: FieldValue> Key<T> {
     /// Sets the default. It is parsed and validated like a value from the environment.
-    pub fn default(mut self, value: impl Display) -> Self {
+    pub(crate) fn default(mut self, value: impl Display) -> Self {
         let value = value.to_string();
         self.fallback = Section::detached(Some(("default", &value)), |mut s| (self.read)(&mut s, "default"));
         self.with(|key| key.missing = MissingKeyBehaviour::Value(value))
     }
 
     /// A missing key is `None`. The manual shows `meaning` as the default.
-    pub fn optional(self, meaning: &'static str) -> Key<Option<T>> {
+    pub(crate) fn optional(self, meaning: &'static str) -> Key<Option<T>> {
         let Self { keys, read, show, .. } = self;
         let key = Key { keys, ..Key::new(KeyValueType::Text, move |s, key| read(s, key).map(Some)) };
         key.unset(meaning, None)
@@ -144,13 +144,13 @@ impl<T: FieldValue> Key<T> {
 
     /// A missing key gives `value`, which the section's rules function may replace. The manual shows
     /// `meaning` as the default.
-    pub fn unset(mut self, meaning: &'static str, value: T) -> Self {
+    pub(crate) fn unset(mut self, meaning: &'static str, value: T) -> Self {
         self.fallback = Some(value);
         self.with(|key| key.missing = MissingKeyBehaviour::Described(meaning))
     }
 
     /// A missing key is an error.
-    pub fn required(self) -> Self
+    pub(crate) fn required(self) -> Self
     where
         T: Default,
     {
@@ -158,7 +158,7 @@ impl<T: FieldValue> Key<T> {
     }
 
     /// A missing key is an error. The field holds `placeholder` while the other keys are checked.
-    pub fn required_or(self, placeholder: T) -> Self {
+    pub(crate) fn required_or(self, placeholder: T) -> Self {
         let alternative = self.keys.get(1).map(|key| key.name);
         let read = self.read;
         Self {
@@ -174,7 +174,7 @@ impl<T: FieldValue> Key<T> {
     }
 
     /// A missing key is an error that other code reports, with a more specific message than "is missing".
-    pub fn required_elsewhere(mut self) -> Self
+    pub(crate) fn required_elsewhere(mut self) -> Self
     where
         T: Default,
     {
@@ -183,78 +183,78 @@ impl<T: FieldValue> Key<T> {
     }
 
     /// A changed value takes effect only at the next start of the daemon.
-    pub fn restart(mut self) -> Self {
+    pub(crate) fn restart(mut self) -> Self {
         self.keys.iter_mut().for_each(|key| key.needs_restart = true);
         self
     }
 
     /// Members do not compare the value, because it describes the host or its place in the network.
-    pub fn per_node(mut self) -> Self {
+    pub(crate) fn per_node(mut self) -> Self {
         self.keys.iter_mut().for_each(|key| key.is_per_node = true);
         self
     }
 
     /// Members compare only this part of the value.
-    pub fn compared_as(self, part: fn(&T) -> Vec<u8>) -> Self {
+    pub(crate) fn compared_as(self, part: fn(&T) -> Vec<u8>) -> Self {
         Self { compared_as: Some(part), ..self }
     }
 
     /// A support bundle shows the value.
-    pub fn public(self) -> Self {
+    pub(crate) fn public(self) -> Self {
         self.disclosed(Disclosure::Public)
     }
 
     /// The value is personal data. A `[[lac]]` can describe one VPN client, and a site or a pseudowire one customer.
-    pub fn personal(self) -> Self {
+    pub(crate) fn personal(self) -> Self {
         self.disclosed(Disclosure::Personal)
     }
 
     /// The value is public, except for its addresses, which may be those of subscribers.
-    pub fn personal_addresses(self) -> Self {
+    pub(crate) fn personal_addresses(self) -> Self {
         self.disclosed(Disclosure::PersonalAddresses)
     }
 
     /// A support bundle never shows the value. Use this for the path of a secret too, because operators paste the
     /// secret itself there, and for a URL, of which any part can be a credential.
-    pub fn withheld(self) -> Self {
+    pub(crate) fn withheld(self) -> Self {
         self.disclosed(Disclosure::Secret)
     }
 
     /// Records which release added the key, as that release's format version of the session table.
     /// `holdfast check` then lists the key as an obstacle to a rollback.
-    pub fn since(mut self, version: u32) -> Self {
+    pub(crate) fn since(mut self, version: u32) -> Self {
         self.keys.iter_mut().for_each(|key| key.since = version);
         self
     }
 
     /// Adds an example. A key without a range or choices needs one.
-    pub fn example(self, value: &'static str) -> Self {
+    pub(crate) fn example(self, value: &'static str) -> Self {
         self.with(|key| key.examples.push(value))
     }
 
     /// Sets the name of the key, if it differs from the name of the field.
-    pub fn named(self, name: &'static str) -> Self {
+    pub(crate) fn named(self, name: &'static str) -> Self {
         self.with(|key| key.name = name)
     }
 
     /// The manual shows only examples, and the chart's schema accepts any string. Validation is not affected.
-    pub fn described_as_text(self) -> Self {
+    pub(crate) fn described_as_text(self) -> Self {
         self.with(|key| key.kind = KeyValueType::Text)
     }
 
     /// Places the key after `other` in the "valid keys" list of an unknown-key error.
-    pub fn listed_after(self, other: &'static str) -> Self {
+    pub(crate) fn listed_after(self, other: &'static str) -> Self {
         self.with(|key| key.listed_after = Some(other))
     }
 
     /// Sets how the report of a reload formats the value.
-    pub fn formatted_with(mut self, show: impl Fn(&T) -> String + Send + Sync + 'static) -> Self {
+    pub(crate) fn formatted_with(mut self, show: impl Fn(&T) -> String + Send + Sync + 'static) -> Self {
         self.show = Box::new(show);
         self
     }
 
     /// Converts the value to the type of the field.
-    pub fn map<U: FieldValue>(self, convert: fn(T) -> U) -> Key<U> {
+    pub(crate) fn map<U: FieldValue>(self, convert: fn(T) -> U) -> Key<U> {
         let read = self.read;
         Key {
             keys: self.keys,
@@ -264,7 +264,11 @@ impl<T: FieldValue> Key<T> {
     }
 
     /// Completes the declaration with the name and the doc comment of its field. Only the macros call this.
-    pub fn for_field(mut self, field: &'static str, comment: &'static str) -> Box<dyn KeyDeclaration<T>>
+    pub(crate) fn for_field(
+        mut self,
+        field: &'static str,
+        comment: &'static str,
+    ) -> Box<dyn KeyDeclaration<T>>
     where
         T: DigestText,
     {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// The file is neither valid UTF-8 nor valid UTF-16.
 #[derive(Debug, PartialEq, Eq)]
-pub struct EncodingError {
+pub(crate) struct EncodingError {
     /// The line number, starting at 1.
     pub line: Option<usize>,
     /// The problem and its remedy.
@@ -18,7 +18,7 @@ pub struct EncodingError {
 ///
 /// # Errors
 /// [`io::ErrorKind::FileTooLarge`], or the operating system's error.
-pub fn read_at_most(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn read_at_most(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     let size = file.metadata()?.len();
     if size > limit {
@@ -34,7 +34,7 @@ pub fn read_at_most(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
 
 /// Decodes the contents of a file. TOML never contains NUL, so a zero in the first two bytes indicates
 /// UTF-16.
-pub fn decode(octets: Vec<u8>) -> Result<String, EncodingError> {
+pub(crate) fn decode(octets: Vec<u8>) -> Result<String, EncodingError> {
     match octets.as_slice() {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),

@@ -12,11 +12,11 @@ const PATH_BYTES_MAX: usize = 128;
 
 /// Maps key paths such as `ppp.mru`, `user[2]` and `node.listen[1]` to their line numbers.
 #[derive(Debug, Default)]
-pub struct LineNumbers(BTreeMap<String, usize>);
+pub(crate) struct LineNumbers(BTreeMap<String, usize>);
 
 /// A TOML syntax error.
 #[derive(Debug, PartialEq, Eq)]
-pub struct SyntaxError {
+pub(crate) struct SyntaxError {
     /// The line number, starting at 1.
     pub line: Option<usize>,
     /// One sentence without the line's content, which may be a secret.
@@ -26,7 +26,7 @@ pub struct SyntaxError {
 impl LineNumbers {
     /// Indexes the keys of `text`. Fails if the text is not valid TOML, in which case no further check is
     /// possible.
-    pub fn of(text: &str) -> Result<Self, SyntaxError> {
+    pub(crate) fn of(text: &str) -> Result<Self, SyntaxError> {
         let starts = LineStarts::of(text);
         let document = Document::parse(text).map_err(|error| syntax_error(text, &starts, &error))?;
         let mut lines = KeyIndexer { starts, found: BTreeMap::new() };
@@ -35,7 +35,7 @@ impl LineNumbers {
     }
 
     /// Returns the line of `key`, or of its closest enclosing table or list if the key is absent.
-    pub fn line(&self, key: &str) -> Option<usize> {
+    pub(crate) fn line(&self, key: &str) -> Option<usize> {
         let mut path = key;
         loop {
             if let Some(line) = self.0.get(path) {
@@ -160,7 +160,7 @@ impl KeyIndexer {
 }
 
 /// Returns `section.key`, or only the key at the top level.
-pub fn join(path: &str, key: &str) -> String {
+pub(crate) fn join(path: &str, key: &str) -> String {
     if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
 }
 

@@ -21,7 +21,7 @@ use crate::keys::{DeclaredSection, KeyInfo, KeyValueType};
 use crate::values::duration;
 
 /// The error message for a missing required key.
-pub const MISSING: &str = "is missing";
+pub(crate) const MISSING: &str = "is missing";
 
 /// Tracks where the configuration's values come from, and collects the errors.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub struct Reader {
 
 /// One TOML table that is being read, and the keys that have been requested from it.
 #[derive(Debug)]
-pub struct Section<'r> {
+pub(crate) struct Section<'r> {
     reader: &'r Reader,
     path: String,
     values: Map<String, Value>,
@@ -50,7 +50,7 @@ pub struct Section<'r> {
 
 /// A type that can be parsed from a single value. An error message describes the valid values, without naming
 /// the key.
-pub trait Scalar: Sized {
+pub(crate) trait Scalar: Sized {
     /// How the manual and the chart's schema describe the values.
     const KIND: KeyValueType = KeyValueType::Text;
 
@@ -65,7 +65,7 @@ pub trait Scalar: Sized {
 
 /// An unparsed value, and whether it comes from the environment.
 #[derive(Debug)]
-pub struct RawValue {
+pub(crate) struct RawValue {
     kind: ValueKind,
     from_environment: bool,
 }
@@ -77,7 +77,7 @@ impl Reader {
     }
 
     /// Whether any error has been recorded.
-    pub fn has_mistakes(&self) -> bool {
+    pub(crate) fn has_mistakes(&self) -> bool {
         !self.mistakes.borrow().is_empty()
     }
 
@@ -105,7 +105,7 @@ impl Reader {
     }
 
     /// Returns all errors: first those in the file, sorted by line, then those in the environment.
-    pub fn into_mistakes(self, lines: &LineNumbers) -> Vec<ValidationError> {
+    pub(crate) fn into_mistakes(self, lines: &LineNumbers) -> Vec<ValidationError> {
         let placed =
             |(key, text): (String, String)| ValidationError { place: self.place(lines, &key), key, text };
         let mut errors: Vec<ValidationError> = self.mistakes.take().into_iter().map(placed).collect();
@@ -124,7 +124,7 @@ impl Reader {
 
 impl<'r> Section<'r> {
     /// Creates the section for the file's top-level table.
-    pub fn root(reader: &'r Reader, values: Map<String, Value>) -> Self {
+    pub(crate) fn root(reader: &'r Reader, values: Map<String, Value>) -> Self {
         Self::new(reader, String::new(), values)
     }
 
@@ -134,7 +134,7 @@ impl<'r> Section<'r> {
 
     /// Calls `read` with a section that belongs to no file, to obtain defaults. The section is empty, or has one
     /// key whose value is written as in an environment variable.
-    pub fn detached<T>(entry: Option<(&str, &str)>, read: impl FnOnce(Section<'_>) -> T) -> T {
+    pub(crate) fn detached<T>(entry: Option<(&str, &str)>, read: impl FnOnce(Section<'_>) -> T) -> T {
         let reader = Reader::new(PathBuf::new(), BTreeMap::new(), SecretFileAccess::Unread);
         let value = |(key, text): (&str, &str)| (key.to_owned(), Value::new(Some(&String::new()), text));
         let result = read(Section::root(&reader, entry.into_iter().map(value).collect()));
@@ -143,12 +143,12 @@ impl<'r> Section<'r> {
     }
 
     /// Reads the declared keys, and reports unknown ones.
-    pub fn read<T: DeclaredSection>(self) -> T {
+    pub(crate) fn read<T: DeclaredSection>(self) -> T {
         self.read_with(|_, _| {})
     }
 
     /// As [`Self::read`]. `rules` checks the keys against each other, and sets defaults that depend on other keys.
-    pub fn read_with<T: DeclaredSection>(mut self, rules: impl FnOnce(&mut T, &Self)) -> T {
+    pub(crate) fn read_with<T: DeclaredSection>(mut self, rules: impl FnOnce(&mut T, &Self)) -> T {
         let mut value = T::declaration().read(&mut self);
         rules(&mut value, &self);
         if !self.values.is_empty() {
@@ -159,60 +159,60 @@ impl<'r> Section<'r> {
     }
 
     /// Whether secret files are really read. If not, each file's path stands in for its secret.
-    pub fn reads_secret_files(&self) -> bool {
+    pub(crate) fn reads_secret_files(&self) -> bool {
         matches!(self.reader.secrets, SecretFileAccess::Below(_))
     }
 
     /// The path of `key` in this table.
-    pub fn path_of(&self, key: &str) -> String {
+    pub(crate) fn path_of(&self, key: &str) -> String {
         join(&self.path, key)
     }
 
     /// Reads a secret from a file.
-    pub fn secret_from_file(&self, path: &Path) -> Result<Secret, String> {
+    pub(crate) fn secret_from_file(&self, path: &Path) -> Result<Secret, String> {
         let (whole, secret) = self.reader.secrets.read(path);
         self.reader.secrets_read.borrow_mut().push(whole);
         secret
     }
 
     /// The files that secrets were read from so far.
-    pub fn files_read(&self) -> Vec<PathBuf> {
+    pub(crate) fn files_read(&self) -> Vec<PathBuf> {
         self.reader.secrets_read.borrow().clone()
     }
 
     /// Records an error for a key of this table.
-    pub fn add_error(&self, key: &str, text: impl Into<String>) {
+    pub(crate) fn add_error(&self, key: &str, text: impl Into<String>) {
         self.reader.mistake(&self.path_of(key), text);
     }
 
     /// Records an error at a key of this table, and discards an earlier error at that key.
-    pub fn replace_error(&self, key: &str, text: &str) {
+    pub(crate) fn replace_error(&self, key: &str, text: &str) {
         self.reader.mistakes.borrow_mut().insert(self.path_of(key), text.to_owned());
     }
 
     /// Whether the file or the environment has the key, even with an invalid value.
-    pub fn has(&self, key: &str) -> bool {
+    pub(crate) fn has(&self, key: &str) -> bool {
         self.values.contains_key(key) || self.given.contains(&key)
     }
 
     /// Whether the field of a key that has been read holds the operator's value, and not the default.
-    pub fn is_set(&self, key: &str) -> bool {
+    pub(crate) fn is_set(&self, key: &str) -> bool {
         self.has(key) && !self.reader.mistakes.borrow().contains_key(&self.path_of(key))
     }
 
     /// Returns the value of `key` if an environment variable sets it.
-    pub fn variable(&self, key: &str) -> Option<String> {
+    pub(crate) fn variable(&self, key: &str) -> Option<String> {
         let value = self.values.get(key).filter(|value| value.origin().is_some())?;
         value.clone().into_string().ok()
     }
 
     /// Marks a key as read, because the caller has handled it separately.
-    pub fn skip(&mut self, key: &'static str) {
+    pub(crate) fn skip(&mut self, key: &'static str) {
         let _ = self.take(key);
     }
 
     /// Returns the table `[key]`, or an empty table if it is absent.
-    pub fn section(&mut self, key: &'static str) -> Section<'r> {
+    pub(crate) fn section(&mut self, key: &'static str) -> Section<'r> {
         let values = match self.take(key).map(|value| value.kind) {
             None => Map::new(),
             Some(ValueKind::Table(values)) => values,
@@ -226,23 +226,27 @@ impl<'r> Section<'r> {
     }
 
     /// Whether `section.key` had a value in a table that has been read.
-    pub fn is_given(&self, path: &str) -> bool {
+    pub(crate) fn is_given(&self, path: &str) -> bool {
         self.nested.iter().any(|known| known == path)
     }
 
     /// Reads `[key]` if it exists.
-    pub fn optional_section<T: DeclaredSection>(&mut self, key: &'static str) -> Option<T> {
+    pub(crate) fn optional_section<T: DeclaredSection>(&mut self, key: &'static str) -> Option<T> {
         let section = self.section(key);
         self.has(key).then(|| section.read())
     }
 
     /// Reads each `[[key]]`.
-    pub fn each<T: DeclaredSection>(&mut self, key: &'static str, rules: fn(&mut T, &Section<'_>)) -> Vec<T> {
+    pub(crate) fn each<T: DeclaredSection>(
+        &mut self,
+        key: &'static str,
+        rules: fn(&mut T, &Section<'_>),
+    ) -> Vec<T> {
         self.sections(key).into_iter().map(|section| section.read_with(rules)).collect()
     }
 
     /// Returns the tables `[[key]]` in file order.
-    pub fn sections(&mut self, key: &'static str) -> Vec<Section<'r>> {
+    pub(crate) fn sections(&mut self, key: &'static str) -> Vec<Section<'r>> {
         let values = match self.take(key).map(|value| value.kind) {
             None => Vec::new(),
             Some(ValueKind::Array(values)) => values,
@@ -263,13 +267,13 @@ impl<'r> Section<'r> {
     }
 
     /// Reads a value. Returns `None` if it is missing or invalid.
-    pub fn optional<T: Scalar>(&mut self, key: &'static str) -> Option<T> {
+    pub(crate) fn optional<T: Scalar>(&mut self, key: &'static str) -> Option<T> {
         let value = self.take(key)?;
         self.convert(&self.path_of(key), value)
     }
 
     /// Reads a number within `range`. Returns `None` if it is missing or invalid.
-    pub fn number<T>(&mut self, key: &'static str, range: RangeInclusive<T>) -> Option<T>
+    pub(crate) fn number<T>(&mut self, key: &'static str, range: RangeInclusive<T>) -> Option<T>
     where
         T: TryFrom<i64> + PartialOrd + Display,
     {
@@ -285,7 +289,11 @@ impl<'r> Section<'r> {
     }
 
     /// Reads a duration within `range`. Returns `None` if it is missing or invalid.
-    pub fn duration(&mut self, key: &'static str, range: RangeInclusive<Duration>) -> Option<Duration> {
+    pub(crate) fn duration(
+        &mut self,
+        key: &'static str,
+        range: RangeInclusive<Duration>,
+    ) -> Option<Duration> {
         let value = self.optional(key)?;
         if range.contains(&value) {
             return Some(value);
@@ -296,7 +304,7 @@ impl<'r> Section<'r> {
     }
 
     /// Reads a list, and omits invalid elements. Returns `None` if the key is missing or not a list.
-    pub fn list<T: Scalar>(&mut self, key: &'static str) -> Option<Vec<T>> {
+    pub(crate) fn list<T: Scalar>(&mut self, key: &'static str) -> Option<Vec<T>> {
         let value = self.take(key)?;
         let elements = match value.kind {
             ValueKind::Array(elements) => elements,
@@ -316,7 +324,7 @@ impl<'r> Section<'r> {
     }
 
     /// Reports the remaining keys as unknown. Call it after all known keys have been read.
-    pub fn finish(self) {
+    pub(crate) fn finish(self) {
         for (key, value) in &self.values {
             let likely = self
                 .known
@@ -353,7 +361,7 @@ impl<'r> Section<'r> {
 
 impl RawValue {
     /// Returns the value if it is a TOML integer. Strings are not converted.
-    pub fn whole_number(&self) -> Option<i64> {
+    pub(crate) fn whole_number(&self) -> Option<i64> {
         match self.kind {
             ValueKind::I64(number) => Some(number),
             _ => None,
@@ -361,7 +369,7 @@ impl RawValue {
     }
 
     /// Returns the value if it is a string, and an error message otherwise.
-    pub fn text(&self) -> Result<&str, String> {
+    pub(crate) fn text(&self) -> Result<&str, String> {
         match &self.kind {
             ValueKind::String(text) => Ok(text),
             other => Err(format!("must be a string, \"...\", not {}", kind_name(other))),

@@ -37,7 +37,7 @@ impl SecretFileAccess {
 
 impl Section<'_> {
     /// Reads a secret from `key`, or from the file that `file_key` names.
-    pub fn secret(&mut self, key: &'static str, file_key: &'static str) -> Option<Secret> {
+    pub(crate) fn secret(&mut self, key: &'static str, file_key: &'static str) -> Option<Secret> {
         let is_here = self.has(key);
         let here = self.optional(key);
         let Some(path) = self.optional::<String>(file_key) else {

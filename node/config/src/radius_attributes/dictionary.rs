@@ -140,7 +140,6 @@ attributes! {
 pub mod service_type {
     pub const FRAMED: u32 = 2;
     pub const OUTBOUND: u32 = 5;
-    pub const AUTHORIZE_ONLY: u32 = 17;
 }
 
 /// Framed-Protocol: PPP.
@@ -158,33 +157,33 @@ pub const TUNNEL_MEDIUM_IPV6: u32 = 2;
 #[allow(missing_docs)]
 pub mod vendor {
     pub const CISCO: u32 = 9;
-    pub const DLINK: u32 = 171;
+    pub(crate) const DLINK: u32 = 171;
     pub const MICROSOFT: u32 = 311;
-    pub const ASCEND: u32 = 529;
-    pub const EXPPP: u32 = 1976;
+    pub(crate) const ASCEND: u32 = 529;
+    pub(crate) const EXPPP: u32 = 1976;
     pub const HUAWEI: u32 = 2011;
-    pub const REDBACK: u32 = 2352;
+    pub(crate) const REDBACK: u32 = 2352;
     pub const JUNIPER: u32 = 2636;
-    pub const NOMADIX: u32 = 3309;
+    pub(crate) const NOMADIX: u32 = 3309;
     pub const ADSL_FORUM: u32 = 3561;
     pub const ZTE: u32 = 3902;
     pub const ERX: u32 = 4874;
     pub const NOKIA: u32 = 6527;
-    pub const COLUBRIS: u32 = 8744;
-    pub const ROARING_PENGUIN: u32 = 10055;
-    pub const MPD: u32 = 12341;
-    pub const PFSENSE: u32 = 13644;
+    pub(crate) const COLUBRIS: u32 = 8744;
+    pub(crate) const ROARING_PENGUIN: u32 = 10055;
+    pub(crate) const MPD: u32 = 12341;
+    pub(crate) const PFSENSE: u32 = 13644;
     pub const WISPR: u32 = 14122;
-    pub const AIRESPACE: u32 = 14179;
-    pub const CHILLISPOT: u32 = 14559;
-    pub const ARUBA: u32 = 14823;
+    pub(crate) const AIRESPACE: u32 = 14179;
+    pub(crate) const CHILLISPOT: u32 = 14559;
+    pub(crate) const ARUBA: u32 = 14823;
     pub const MIKROTIK: u32 = 14988;
-    pub const CAMBIUM: u32 = 17713;
-    pub const RUCKUS: u32 = 25053;
-    pub const H3C: u32 = 25506;
-    pub const ELTEX: u32 = 35265;
-    pub const VAS_EXPERTS: u32 = 43823;
-    pub const NETELASTIC: u32 = 54268;
+    pub(crate) const CAMBIUM: u32 = 17713;
+    pub(crate) const RUCKUS: u32 = 25053;
+    pub(crate) const H3C: u32 = 25506;
+    pub(crate) const ELTEX: u32 = 35265;
+    pub(crate) const VAS_EXPERTS: u32 = 43823;
+    pub(crate) const NETELASTIC: u32 = 54268;
     pub const ACCEL_PPP: u32 = 55999;
 
     pub mod microsoft {
@@ -201,8 +200,5 @@ pub mod vendor {
     }
 
     /// The access line attributes of RFC 4679.
-    pub mod adsl_forum {
-        pub const ACTUAL_RATE_UP: u8 = 129;
-        pub const ACTUAL_RATE_DOWN: u8 = 130;
-    }
+    pub(crate) mod adsl_forum {}
 }

@@ -119,7 +119,7 @@ impl AttributeName {
     }
 
     /// Whether `other` is this attribute or a part of it, as `ip:inacl` is a part of Cisco-AVPair.
-    pub fn covers(&self, other: &Self) -> bool {
+    pub(crate) fn covers(&self, other: &Self) -> bool {
         let covers_key = match self.key.strip_suffix('*') {
             Some(start) => other.key.starts_with(start),
             None => {

@@ -9,7 +9,7 @@ use crate::values::duration;
 
 impl Disclosure {
     /// Builds the value to show. It is a new value, because a parsed one carries the comments around it.
-    pub fn apply(self, key: &KeyInfo, value: &Value, is_valid: bool, personal: PersonalData) -> Value {
+    pub(crate) fn apply(self, key: &KeyInfo, value: &Value, is_valid: bool, personal: PersonalData) -> Value {
         let text = match value {
             _ if self == Secret => return SECRET.into(),
             Value::Array(items) => {

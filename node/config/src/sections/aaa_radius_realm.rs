@@ -259,7 +259,7 @@ pub(crate) fn realm_rules(realm: &mut RealmConfig, s: &Section<'_>) {
 
 /// Reports unknown server groups and policies, duplicate servers, and an `[aaa] local` that needs a missing
 /// server.
-pub fn check(config: &Config, reader: &Reader) {
+pub(crate) fn check(config: &Config, reader: &Reader) {
     let known: HashSet<&String> = config.radius.iter().map(|server| &server.group).collect();
     let mut groups = vec![("aaa.radius".to_owned(), &config.aaa.radius)];
     for (index, lac) in config.lacs.iter().enumerate() {

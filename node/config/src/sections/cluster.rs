@@ -86,7 +86,7 @@ section! {
 }
 
 /// Compares the members with each other and with this node.
-pub fn check(config: &Config, reader: &Reader) {
+pub(crate) fn check(config: &Config, reader: &Reader) {
     let members = &config.members;
     let (mut ids, mut addresses) = (BTreeMap::new(), BTreeMap::new());
     for (index, member) in members.iter().enumerate() {

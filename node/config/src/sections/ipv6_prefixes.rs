@@ -88,7 +88,7 @@ impl Scalar for InterfaceId {
 }
 
 /// Checks the IPv6 keys of a `[[user]]` against each other.
-pub fn user(config: UserPrefixes, s: &Section<'_>) -> UserPrefixes {
+pub(crate) fn user(config: UserPrefixes, s: &Section<'_>) -> UserPrefixes {
     for (key, set) in [
         ("link_prefix", config.link_prefix.is_some()),
         ("delegated_prefix", config.delegated_prefix.is_some()),
@@ -102,7 +102,7 @@ pub fn user(config: UserPrefixes, s: &Section<'_>) -> UserPrefixes {
 }
 
 /// Reports invalid or overlapping IPv6 prefixes of pools and users.
-pub fn check(space: AddressSpace<'_>, local_users: &[(usize, &UserConfig)], reader: &Reader) {
+pub(crate) fn check(space: AddressSpace<'_>, local_users: &[(usize, &UserConfig)], reader: &Reader) {
     let own = own_addresses(space);
     let mut earlier = NetIndex::default();
     for (index, pool) in space.numbered_pools() {
@@ -187,12 +187,6 @@ fn users(space: AddressSpace<'_>, users: &[(usize, &UserConfig)], own: &BTreeSet
 /// Returns the user's delegated prefix if it contains `net`, and otherwise `net`.
 fn outer_prefix(user: &UserPrefixes, net: IpNet) -> IpNet {
     user.delegated_prefix.map(IpNet::V6).filter(|outer| outer.contains(&net)).unwrap_or(net)
-}
-
-/// Returns an error if `prefix` cannot be a user's link prefix (with `link`) or delegated prefix. It applies
-/// to prefixes from both RADIUS and the configuration.
-pub fn user_prefix_error(config: &Config, prefix: Ipv6Net, link: bool) -> Option<String> {
-    config.default_space().prefix_error(prefix, link)
 }
 
 impl AddressSpace<'_> {

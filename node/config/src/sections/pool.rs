@@ -40,7 +40,7 @@ section! {
 
 impl PoolConfig {
     /// The name of the pool's VRF.
-    pub fn vrf_name(&self) -> &str {
+    pub(crate) fn vrf_name(&self) -> &str {
         self.vrf.as_deref().unwrap_or(crate::DEFAULT_VRF)
     }
 }

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-pub use self::account_limits::{AccountLimits, Expiry, LIMITED_TOKEN_SCHEME, parse_realm};
+pub(crate) use self::account_limits::LIMITED_TOKEN_SCHEME;
+pub use self::account_limits::{AccountLimits, Expiry, parse_realm};
 pub use self::single_sign_on::{SSO_NAME_PREFIX, SingleSignOn};
 use super::http::{TlsFiles, both_or_none, show_files};
 use crate::check::{check_unique_addresses, check_unique_names};

@@ -31,7 +31,7 @@ impl Scalar for Route {
 }
 
 /// Reports pools that contain an address of the node itself or a reserved address.
-pub fn check_pools(space: AddressSpace<'_>, reader: &Reader) {
+pub(crate) fn check_pools(space: AddressSpace<'_>, reader: &Reader) {
     // A pool may contain its gateway, because the gateway is skipped when addresses are assigned.
     let own = InfrastructureAddresses::hosts_in(space);
     for (index, pool) in space.numbered_pools() {
@@ -51,7 +51,7 @@ pub fn check_pools(space: AddressSpace<'_>, reader: &Reader) {
 }
 
 /// Reports `[login] fixed_blocks` whose route would capture traffic that is not for subscribers.
-pub fn check_blocks(space: AddressSpace<'_>, reader: &Reader) {
+pub(crate) fn check_blocks(space: AddressSpace<'_>, reader: &Reader) {
     let own = InfrastructureAddresses::hosts_in(space);
     let position = space.config.vrfs.iter().position(|vrf| vrf.name == space.name());
     let section = position.map_or("login".to_owned(), |index| format!("vrf[{index}]"));
@@ -65,7 +65,7 @@ pub fn check_blocks(space: AddressSpace<'_>, reader: &Reader) {
 
 /// Reports a user's address or routes that overlap the node's own or reserved addresses, and duplicate or
 /// excess routes.
-pub fn check_user(own: &InfrastructureAddresses, index: usize, user: &UserConfig, reader: &Reader) {
+pub(crate) fn check_user(own: &InfrastructureAddresses, index: usize, user: &UserConfig, reader: &Reader) {
     if let Some(address) = user.address
         && let Some(why) = own.forbids(&IpNet::from(std::net::IpAddr::V4(address)))
     {

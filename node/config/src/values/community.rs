@@ -5,7 +5,7 @@ use crate::load::read::{RawValue, Scalar};
 /// BIRD learns a route's tag from the thousands of its metric. The rest of the metric is the route's preference.
 pub const METRICS_PER_TAG: u32 = 1_000;
 /// The highest tag that can have a community.
-pub const TAG_MAX: u32 = 1_000_000;
+pub(crate) const TAG_MAX: u32 = 1_000_000;
 
 /// The well-known communities of RFC 1997 and RFC 7999.
 const NAMES: [(&str, &str); 3] =

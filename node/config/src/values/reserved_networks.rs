@@ -105,7 +105,7 @@ impl InfrastructureAddresses {
     }
 
     /// Like [`Self::of`], but without the pools' gateways. No pool may contain any of these addresses.
-    pub fn but_gateways(config: &Config) -> Self {
+    pub(crate) fn but_gateways(config: &Config) -> Self {
         let mut own = BTreeMap::new();
         let mut note = |address: IpAddr, what: String| {
             if !address.is_unspecified() {
@@ -150,7 +150,7 @@ impl InfrastructureAddresses {
     }
 
     /// Returns the reason why `net` cannot be assigned to a subscriber, or `None` if it can.
-    pub fn forbids(&self, net: &IpNet) -> Option<String> {
+    pub(crate) fn forbids(&self, net: &IpNet) -> Option<String> {
         if net.prefix_len() == 0 {
             return (!self.allows_summaries).then(|| "it is the default route".to_owned());
         }

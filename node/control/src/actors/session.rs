@@ -14,7 +14,7 @@ pub const MAILBOX_CAPACITY: usize = 32;
 
 /// The actor that runs one [`SessionEngine`].
 #[derive(Debug)]
-pub struct SessionActor {
+pub(crate) struct SessionActor {
     engine: SessionEngine,
     shell: Rc<OutputExecutor>,
 }

@@ -14,7 +14,7 @@ pub const MAILBOX_CAPACITY: usize = 256;
 
 /// The actor that runs one [`TunnelEngine`].
 #[derive(Debug)]
-pub struct TunnelActor {
+pub(crate) struct TunnelActor {
     engine: TunnelEngine,
     shell: Rc<OutputExecutor>,
 }

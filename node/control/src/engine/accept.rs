@@ -37,17 +37,24 @@ use refusals::{
 pub(super) use tunnel_id_selection::draw_tunnel_id;
 use tunnel_settings::profile;
 
-pub use backlog_limits::{CONTROL_WAITING_MAX, serve_waiting};
-pub use half_open_eviction::evict_half_open;
-pub use refusals::record_refusal;
+pub(crate) use backlog_limits::{CONTROL_WAITING_MAX, serve_waiting};
+pub(crate) use half_open_eviction::evict_half_open;
+pub(crate) use refusals::record_refusal;
+pub(crate) use tunnel_settings::link_config;
 pub(super) use tunnel_settings::protocol_secret;
-pub use tunnel_settings::{link_config, settings};
+pub(crate) use tunnel_settings::settings;
 
 const LOG_TARGET: &str = "holdfast::actors::accept";
 
 /// Handles a control message with tunnel ID 0. `relayed` means that another node passed it on, because that
 /// node owns no tunnel groups (ranges of tunnel IDs) or has no free ID in them.
-pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8], relayed: bool) {
+pub(crate) fn on_sccrq(
+    shard: &ShardContext,
+    from: SocketAddr,
+    to: SocketAddr,
+    datagram: &[u8],
+    relayed: bool,
+) {
     let shared = &shard.shared;
     shared.metrics.count(Counter::SccrqReceived);
     trace_events::trace_initial_message(shared, from, to, true, datagram);
@@ -288,7 +295,7 @@ fn forward_to_tunnel(
 }
 
 /// Counts and logs a newly established tunnel.
-pub fn on_established(shard: &ShardContext, tunnel: TunnelId) {
+pub(crate) fn on_established(shard: &ShardContext, tunnel: TunnelId) {
     let shared = &shard.shared;
     shared.metrics.count(Counter::TunnelsOpened);
     if let Some(facts) = shared.directory.tunnel(tunnel) {

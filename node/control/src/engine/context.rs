@@ -29,7 +29,7 @@ const OUTPUTS_KEPT: usize = 1_024;
 
 /// The owner of a deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum TimerKey {
+pub(crate) enum TimerKey {
     /// A tunnel.
     Tunnel(TunnelId),
     /// A session.

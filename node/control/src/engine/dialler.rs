@@ -28,8 +28,9 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
 use super::{ControlPlaneState, ShardContext, accept, ipsec_admission, l2tpv3_settings};
-pub use dns::{cached, handle_lookup, resolve};
-pub use target::TargetLns;
+pub use dns::handle_lookup;
+pub(crate) use dns::{cached, resolve};
+pub(crate) use target::TargetLns;
 use target::TunnelSharing;
 
 mod dns;
@@ -39,7 +40,7 @@ const LOG_TARGET: &str = "holdfast::actors::dialler";
 
 /// The result of [`dial`].
 #[derive(Debug)]
-pub enum DialOutcome {
+pub(crate) enum DialOutcome {
     /// A tunnel that can take one more call.
     Tunnel(TunnelId),
     /// A tunnel is being opened: ask again in a moment.
@@ -51,7 +52,7 @@ pub enum DialOutcome {
 }
 
 /// Finds a tunnel for one more call to the target, and opens one if there is none.
-pub fn dial(shard: &ShardContext, target: &TargetLns) -> DialOutcome {
+pub(super) fn dial(shard: &ShardContext, target: &TargetLns) -> DialOutcome {
     let Some(address) = target.address else {
         return DialOutcome::Unresolved;
     };
@@ -110,7 +111,7 @@ fn shared_tunnel(shard: &ShardContext, target: &TargetLns, address: SocketAddr) 
 }
 
 /// Locks this process's health records of remote LNSs.
-pub fn endpoints(shared: &ControlPlaneState) -> MutexGuard<'_, EndpointHealth> {
+pub(super) fn endpoints(shared: &ControlPlaneState) -> MutexGuard<'_, EndpointHealth> {
     shared.endpoints.lock().expect("lock is not poisoned")
 }
 
@@ -177,13 +178,13 @@ pub(super) fn tunnel_addresses(
 }
 
 /// The addresses that LACs dial.
-pub fn own_addresses(config: &Config) -> impl Iterator<Item = IpAddr> {
+pub(crate) fn own_addresses(config: &Config) -> impl Iterator<Item = IpAddr> {
     let shared = config.anycast.iter().flat_map(|anycast| &anycast.addresses).copied();
     shared.chain(config.node.listen.iter().map(SocketAddr::ip))
 }
 
 /// The settings of an outbound tunnel that is restored from its row. The row contains the challenge.
-pub fn settings_of(shared: &ControlPlaneState, tunnel: TunnelId, name: &str) -> Settings {
+pub(crate) fn settings_of(shared: &ControlPlaneState, tunnel: TunnelId, name: &str) -> Settings {
     let config = shared.config.load();
     // The file comes first, because a restarted node has nothing else.
     let configured = TargetLns::named(&config, name).pop().map(|target| target.offer);
@@ -207,7 +208,7 @@ fn settings(
 }
 
 /// Handles the end of an outbound tunnel: records what it reveals about the LNS, and logs the cause and the remedy.
-pub fn on_closed(
+pub(crate) fn on_closed(
     shared: &ControlPlaneState,
     tunnel: TunnelId,
     name: &str,

@@ -18,10 +18,10 @@ use super::ShardContext;
 const MESSAGES_MAX: usize = 256;
 
 /// The held messages of one shard, oldest first.
-pub type EarlyMessages = Vec<EarlyMessage>;
+pub(crate) type EarlyMessages = Vec<EarlyMessage>;
 
 #[derive(Debug)]
-pub struct EarlyMessage {
+pub(crate) struct EarlyMessage {
     from: SocketAddr,
     to: SocketAddr,
     tunnel: TunnelId,
@@ -29,7 +29,12 @@ pub struct EarlyMessage {
     expires: Duration,
 }
 
-pub fn hold(shard: &ShardContext, (from, to): (SocketAddr, SocketAddr), tunnel: TunnelId, datagram: Vec<u8>) {
+pub(super) fn hold(
+    shard: &ShardContext,
+    (from, to): (SocketAddr, SocketAddr),
+    tunnel: TunnelId,
+    datagram: Vec<u8>,
+) {
     let (mut held, metrics) = (shard.early_control.borrow_mut(), &shard.shared.metrics);
     if held.len() < MESSAGES_MAX {
         let expires = shard.now().monotonic + Duration::from_millis(HELD_MS);
@@ -41,7 +46,7 @@ pub fn hold(shard: &ShardContext, (from, to): (SocketAddr, SocketAddr), tunnel: 
 }
 
 /// Returns the messages whose tunnel is known now, and drops those that have expired.
-pub fn release(shard: &ShardContext, now: Duration) -> Vec<InboundMessage> {
+pub(super) fn release(shard: &ShardContext, now: Duration) -> Vec<InboundMessage> {
     let mut released = Vec::new();
     shard.early_control.borrow_mut().retain_mut(|message| {
         let EarlyMessage { from, to, tunnel, expires, .. } = *message;

@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 const TERMINATE: [u8; 4] = [code::TERMINATE_REQUEST, 0, 0, 4];
 
 /// Sends one subscriber a Terminate-Request, if the link is open.
-pub fn send_terminate_request(shard: &ShardContext, ids: SessionIds) {
+pub(crate) fn send_terminate_request(shard: &ShardContext, ids: SessionIds) {
     let facts = shard.shared.directory.session(ids.0, ids.1);
     if facts.is_some_and(|facts| facts.row.is_open() && !facts.row.is_ethernet()) {
         session::send(shard, ids, frame::encode(protocol::LCP, &TERMINATE));

@@ -25,17 +25,17 @@ use super::ShardContext;
 
 /// A packet that waits for its group to get an owner.
 #[derive(Debug)]
-pub struct HeldPacket {
+pub(crate) struct HeldPacket {
     packet: InboundMessage,
     /// The packet came from another node, so it must not be relayed again.
     relayed: bool,
 }
 
 /// The waiting packets of one shard.
-pub type HeldPackets = RefCell<HoldQueue<HeldPacket>>;
+pub(crate) type HeldPackets = RefCell<HoldQueue<HeldPacket>>;
 
 /// Relays a packet to its tunnel's owner, or holds it if the tunnel has no live owner.
-pub fn relay_to_owner(shard: &ShardContext, tunnel: TunnelId, packet: InboundMessage) {
+pub(crate) fn relay_to_owner(shard: &ShardContext, tunnel: TunnelId, packet: InboundMessage) {
     let published = shard.shared.table.published();
     let group = tunnel.group();
     let (owner, epoch) = (published.owner(group), published.epoch(group));
@@ -47,7 +47,7 @@ pub fn relay_to_owner(shard: &ShardContext, tunnel: TunnelId, packet: InboundMes
 
 /// Relays an SCCRQ for which this node has no free ID, or no groups at all. A node with more free IDs is more likely to
 /// get it.
-pub fn relay_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
+pub(crate) fn relay_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
     let published = shard.shared.table.published();
     let Some(members) = &shard.shared.cluster else {
         return;
@@ -104,7 +104,11 @@ fn send(
 }
 
 /// Receives a packet that another node has relayed under `epoch`. Returns the packet if this node must handle it now.
-pub fn receive_relayed(shard: &ShardContext, epoch: Epoch, packet: InboundMessage) -> Option<InboundMessage> {
+pub(crate) fn receive_relayed(
+    shard: &ShardContext,
+    epoch: Epoch,
+    packet: InboundMessage,
+) -> Option<InboundMessage> {
     let metrics = &shard.shared.metrics;
     metrics.count(Counter::RelaysReceived);
     let published = shard.shared.table.published();
@@ -134,7 +138,7 @@ pub fn receive_relayed(shard: &ShardContext, epoch: Epoch, packet: InboundMessag
 
 /// Whether a packet for one of this node's tunnels arrives too late: its group is being handed over, and the table
 /// would reject any further change from this node.
-pub fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: &InboundMessage) -> bool {
+pub(crate) fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: &InboundMessage) -> bool {
     let is_from_lac = matches!(packet, InboundMessage::Control { .. } | InboundMessage::Ppp { .. });
     is_from_lac
         && shard.shared.gate.departures.is_leaving(tunnel.group())
@@ -143,7 +147,7 @@ pub fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: &Inboun
 
 /// Holds a packet until its group has a new owner, and then relays it even if it was relayed before. It cannot loop,
 /// because each hop leads to a later epoch.
-pub fn hold_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: InboundMessage) {
+pub(crate) fn hold_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: InboundMessage) {
     let epoch = shard.shared.table.published().epoch(tunnel.group()).next();
     let relayed = false;
     hold(shard, tunnel, epoch, HeldPacket { packet, relayed });
@@ -151,7 +155,7 @@ pub fn hold_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: Inbou
 
 /// Releases the packets that waited for a group's new owner. Returns them in order if this node is the owner, and
 /// relays them otherwise.
-pub fn on_group_taken(shard: &ShardContext, group: Group) -> Vec<InboundMessage> {
+pub(crate) fn on_group_taken(shard: &ShardContext, group: Group) -> Vec<InboundMessage> {
     let published = shard.shared.table.published();
     let released = shard.held.borrow_mut().release(group, published.epoch(group));
     let mut here = Vec::new();
@@ -169,7 +173,7 @@ pub fn on_group_taken(shard: &ShardContext, group: Group) -> Vec<InboundMessage>
 }
 
 /// Drops the packets that have waited too long. Their senders retransmit them.
-pub fn expire(shard: &ShardContext) {
+pub(super) fn expire(shard: &ShardContext) {
     let expired = shard.held.borrow_mut().expire(shard.now().monotonic);
     for _ in expired {
         shard.shared.metrics.count(Counter::RelaysExpired);

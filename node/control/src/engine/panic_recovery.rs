@@ -8,13 +8,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 /// An actor that panics more often than this within [`PANIC_WINDOW`] is closed instead of restored.
-pub const PANICS_MAX: usize = 30;
+pub(crate) const PANICS_MAX: usize = 30;
 
 /// See [`PANICS_MAX`].
-pub const PANIC_WINDOW: Duration = Duration::from_secs(60);
+pub(crate) const PANIC_WINDOW: Duration = Duration::from_secs(60);
 
 /// How many consecutive restores may panic before the actor is closed.
-pub const FAILED_RESTORES_MAX: u32 = 5;
+pub(crate) const FAILED_RESTORES_MAX: u32 = 5;
 
 /// Runs `work` on a core; `None` if it panicked, after which the core must be dropped.
 pub fn catch_panic<R>(work: impl FnOnce() -> R) -> Option<R> {
@@ -24,14 +24,14 @@ pub fn catch_panic<R>(work: impl FnOnce() -> R) -> Option<R> {
 
 /// Distinguishes occasional panics from a panic loop.
 #[derive(Debug, Default)]
-pub struct PanicHistory {
+pub(crate) struct PanicHistory {
     recent: Vec<Duration>,
     failed_restores: u32,
 }
 
 impl PanicHistory {
     /// Records a panic. Returns `true` if the actor is in a panic loop and must be closed.
-    pub fn panicked(&mut self, now: Duration) -> bool {
+    pub(crate) fn panicked(&mut self, now: Duration) -> bool {
         self.recent.retain(|at| now.saturating_sub(*at) < PANIC_WINDOW);
         self.recent.push(now);
         self.failed_restores += 1;
@@ -39,7 +39,7 @@ impl PanicHistory {
     }
 
     /// Records that the core has handled an input without a panic.
-    pub fn handled(&mut self) {
+    pub(crate) fn handled(&mut self) {
         self.failed_restores = 0;
     }
 }

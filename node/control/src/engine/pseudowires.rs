@@ -39,7 +39,7 @@ const RECONCILE_INTERVAL: Duration = Duration::from_secs(5);
 /// One shard's timers and redial backoffs for pseudowires. This state is not replicated, so a new owner
 /// starts without it.
 #[derive(Debug, Default)]
-pub struct PseudowireDialState {
+pub(crate) struct PseudowireDialState {
     next_poll: Duration,
     next_comparison: Duration,
     /// The configuration and the circuit index's change counter at the last comparison.

@@ -19,7 +19,7 @@ use holdfast_telemetry::metrics::{Counter, Limit};
 use super::{ControlPlaneState, Output, ShardContext, TimerKey, l2tpv3_settings, trace_events};
 
 /// Messages of one tunnel that are acknowledged per second. The peer retransmits the others.
-pub const REPLIES_PER_SECOND_MAX: u16 = 1_000;
+pub(crate) const REPLIES_PER_SECOND_MAX: u16 = 1_000;
 
 /// After an outage the tunnels wake up this far apart, so that their changes do not crowd out new calls.
 const WAKE_SPACING: Duration = Duration::from_micros(200);

@@ -10,7 +10,7 @@ use holdfast_io::inbound::{SETUP_MESSAGE_MAX_AGE, is_setup_frame};
 
 /// Tracks the stalls of a shard's thread, and the packets that arrived during them.
 #[derive(Debug, Default)]
-pub struct StalePacketFilter {
+pub(crate) struct StalePacketFilter {
     /// When the thread last ran.
     last_run: Option<Duration>,
     /// The end of a stall whose packets have not been counted yet.
@@ -23,7 +23,7 @@ pub struct StalePacketFilter {
 
 impl StalePacketFilter {
     /// Records that the thread is running. It must be called regularly, even while no packets arrive.
-    pub fn note_running(&mut self, now: Duration) {
+    pub(crate) fn note_running(&mut self, now: Duration) {
         if self.last_run.replace(now).is_some_and(|ran| now >= ran + SETUP_MESSAGE_MAX_AGE) {
             self.resumed = Some(now);
         }
@@ -31,17 +31,17 @@ impl StalePacketFilter {
 
     /// Records that the thread starts with `waiting` packets, received since `opened`. PPP setup frames among
     /// them are always stale, because the sessions of a node that has just died restart their negotiation.
-    pub fn note_start(&mut self, now: Duration, opened: Duration, waiting: usize) {
+    pub(super) fn note_start(&mut self, now: Duration, opened: Duration, waiting: usize) {
         self.left = waiting;
         self.keeps_sccrqs = now < opened + SETUP_MESSAGE_MAX_AGE;
     }
 
-    pub fn has_old_packets(&self) -> bool {
+    pub(crate) fn has_old_packets(&self) -> bool {
         self.left > 0
     }
 
     /// Whether a packet that was just taken from the inbox must be dropped. `waiting` more are behind it.
-    pub fn is_stale(&mut self, now: Duration, packet: &InboundMessage, waiting: usize) -> bool {
+    pub(super) fn is_stale(&mut self, now: Duration, packet: &InboundMessage, waiting: usize) -> bool {
         self.note_running(now);
         if self.resumed.take().is_some_and(|resumed| now < resumed + SETUP_MESSAGE_MAX_AGE) {
             (self.left, self.keeps_sccrqs) = (1 + waiting, false);

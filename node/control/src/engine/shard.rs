@@ -89,7 +89,7 @@ impl ShardEngine {
 
     /// Returns the time until [`Self::handle_timeout`] must be called again. The first shard keeps short turns
     /// while it has inputs, so that queued SCCRQs wait no longer on a node without tunnels.
-    pub fn next_turn(&self) -> Duration {
+    pub(crate) fn next_turn(&self) -> Duration {
         match (self.context.index > 0 || self.is_quiet) && self.context.tunnels.borrow().is_empty() {
             true => Self::IDLE_TURN,
             false => Self::TURN,

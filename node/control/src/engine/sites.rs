@@ -30,7 +30,8 @@ use super::{ControlPlaneState, ShardContext};
 pub use behind_lac::OutgoingCallTunnels;
 pub use both_ends_dial::is_called_by_peer;
 use both_ends_dial::{is_surplus, open_session, yields_to_peer};
-pub use ppp_settings::{grant, link_config};
+pub use ppp_settings::grant;
+pub(crate) use ppp_settings::link_config;
 
 const LOG_TARGET: &str = "holdfast::actors::sites";
 
@@ -40,7 +41,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The dial attempts for the sites that a shard is responsible for. This state is not replicated, so a new owner starts
 /// without it.
 #[derive(Debug, Default)]
-pub struct SiteDialState {
+pub(crate) struct SiteDialState {
     next_poll: Duration,
     attempts: BTreeMap<String, SiteDialBackoff>,
 }
@@ -238,7 +239,7 @@ pub(super) fn place_call(core: &mut Tunnel, now: Now, site: &SiteConfig) {
 }
 
 /// Logs that a site-to-site tunnel is up. The call history records why it ends.
-pub fn log_up(shared: &ControlPlaneState, tunnel: TunnelId, name: &str) {
+pub(crate) fn log_up(shared: &ControlPlaneState, tunnel: TunnelId, name: &str) {
     if let Some(tunnel) = shared.directory.tunnel(tunnel) {
         tracing::info!(target: LOG_TARGET, site = name, endpoint = %tunnel.peer, "site-to-site tunnel is up");
     }

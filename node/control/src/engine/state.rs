@@ -284,7 +284,7 @@ impl ControlPlaneState {
     }
 
     /// The link settings of a LAC profile.
-    pub fn link_config(&self, profile: &str) -> Arc<LinkConfig> {
+    pub(crate) fn link_config(&self, profile: &str) -> Arc<LinkConfig> {
         let (cache, config) = (&self.subscribers.link_configs, self.config.load());
         // A reload may replace the configuration while another thread fills the cache.
         if let Some(known) = cache.get(profile).filter(|known| known.0.as_ptr() == Arc::as_ptr(&config)) {

@@ -26,7 +26,7 @@ const BUFFERED_LINE_MAX_AGE_US: u64 = 120_000_000;
 
 /// A session event that can be traced.
 #[derive(Debug)]
-pub enum SessionEvent<'a> {
+pub(crate) enum SessionEvent<'a> {
     /// A frame from the subscriber.
     Came(&'a [u8]),
     /// A frame to the subscriber.
@@ -37,12 +37,12 @@ pub enum SessionEvent<'a> {
 
 impl SessionEvent<'_> {
     /// The event for the end of the PPP link.
-    pub fn over(reason: &Reason) -> Self {
+    pub(crate) fn over(reason: &Reason) -> Self {
         Self::Words(format!("PPP ended: {}", disconnect_reasons::cause(reason.why(), &reason.detail)))
     }
 
     /// The event for an accepted or rejected login.
-    pub fn decided(decision: &Result<AuthorizedLogin, LoginDenial>) -> Self {
+    pub(crate) fn decided(decision: &Result<AuthorizedLogin, LoginDenial>) -> Self {
         Self::Words(match decision {
             Ok(grant) if let Some(mark) = &grant.profile.unverified => {
                 let cause = disconnect_reasons::cause(mark.why(), &mark.detail);
@@ -65,13 +65,13 @@ fn describe_grant(grant: &AuthorizedLogin) -> String {
 
 /// The trace buffer of one session.
 #[derive(Debug, Default)]
-pub struct TraceBuffer {
+pub(crate) struct TraceBuffer {
     early: VecDeque<TraceEvent>,
 }
 
 impl TraceBuffer {
     /// Reports or buffers an event. It must be called only while a trace is active.
-    pub fn note(
+    pub(crate) fn note(
         &mut self,
         shared: &ControlPlaneState,
         ids: SessionIds,
@@ -166,7 +166,7 @@ pub fn report_missed_packets(shared: &ControlPlaneState, packets: u64) {
 }
 
 /// Traces a tunnel's control message. It must be called only while a trace is active.
-pub fn trace_control(shared: &ControlPlaneState, tunnel: TunnelId, inbound: bool, datagram: &[u8]) {
+pub(crate) fn trace_control(shared: &ControlPlaneState, tunnel: TunnelId, inbound: bool, datagram: &[u8]) {
     trace_decoded_control(shared, tunnel, inbound, TracedControlMessage::read(datagram));
 }
 
@@ -194,7 +194,7 @@ fn trace_decoded_control(
 }
 
 /// Traces a LAC's first message, or the refusal of that message.
-pub fn trace_initial_message(
+pub(crate) fn trace_initial_message(
     shared: &ControlPlaneState,
     lac: SocketAddr,
     local: SocketAddr,

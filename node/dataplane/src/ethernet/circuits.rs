@@ -176,7 +176,7 @@ impl EthernetPseudowireTable {
     }
 
     /// The static pseudowire that a datagram belongs to.
-    pub fn find_static(&self, from: SocketAddr, to: IpAddr, datagram: &[u8]) -> Option<SessionIds> {
+    pub(crate) fn find_static(&self, from: SocketAddr, to: IpAddr, datagram: &[u8]) -> Option<SessionIds> {
         let transport = header::transport(&from);
         let id = transport.session_id(datagram)?;
         // The IPv6 flow label and scope ID are not part of the peer's identity.

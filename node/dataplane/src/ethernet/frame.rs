@@ -104,7 +104,7 @@ impl<'a> ReceivedFrame<'a> {
 
 /// Returns the offset of the payload, after all tags and the EtherType. It may be beyond the end of a
 /// truncated frame.
-pub fn payload_start(frame: &[u8]) -> usize {
+pub(crate) fn payload_start(frame: &[u8]) -> usize {
     let is_tag =
         |at: &usize| frame.get(*at..at + 2).is_some_and(|kind| kind == CUSTOMER_TAG || kind == SERVICE_TAG);
     HEADER + TAG * (ADDRESSES..).step_by(TAG).take_while(is_tag).count()
@@ -121,12 +121,12 @@ pub fn is_group(address: &[u8]) -> bool {
 }
 
 /// Whether a switch would act on the frame itself: STP, LACP, LLDP and 802.1X, and Cisco's PVST+, CDP, VTP and DTP.
-pub fn is_link_control(frame: &[u8]) -> bool {
+pub(crate) fn is_link_control(frame: &[u8]) -> bool {
     matches!(frame, [0x01, 0x80, 0xc2, 0, 0, 0..=0x0f, ..] | [0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xcc | 0xcd, ..])
 }
 
 /// Writes the addresses of `frame`, then `tag`, then `frame[rest]`. Returns the length, or `None` if that does not fit.
-pub fn retag(frame: &[u8], rest: Range<usize>, tag: Option<Tag>, out: &mut [u8]) -> Option<usize> {
+pub(crate) fn retag(frame: &[u8], rest: Range<usize>, tag: Option<Tag>, out: &mut [u8]) -> Option<usize> {
     let tag = tag.as_ref().map_or(&[][..], |tag| &tag.0);
     let (addresses, out) = out.get_mut(..ADDRESSES + tag.len() + rest.len())?.split_at_mut(ADDRESSES);
     addresses.copy_from_slice(&frame[..ADDRESSES]);

@@ -83,7 +83,7 @@ impl PacketFields {
 
 /// Where the transport header begins in an IP packet.
 #[derive(Clone, Copy, Debug)]
-pub struct TransportLocation {
+pub(crate) struct TransportLocation {
     /// The IP protocol number.
     pub protocol: u8,
     /// Offset of the transport data in this packet.
@@ -94,7 +94,7 @@ pub struct TransportLocation {
 
 impl TransportLocation {
     /// Locates the transport header. Returns `None` if the extension headers are malformed or too many.
-    pub fn of(view: &IpHeaderView, packet: &[u8]) -> Option<Self> {
+    pub(crate) fn of(view: &IpHeaderView, packet: &[u8]) -> Option<Self> {
         let (protocol, at) = (view.protocol, view.header);
         if view.source.is_ipv4() {
             let (_, offset) = ip::fragment_word(packet);

@@ -10,7 +10,7 @@ use super::{Cipher, KeyCheckpoint, KeySearchBudget};
 /// The MPPE ciphers of all sessions. Their key reservations change only through table updates, and therefore
 /// in Raft log order. That order decides which node a reserved block of keys belongs to.
 #[derive(Debug)]
-pub struct Ciphers {
+pub(crate) struct Ciphers {
     by_group: Vec<BTreeMap<SessionIds, Cipher>>,
     is_anchor: [bool; Group::COUNT],
     budget: KeySearchBudget,
@@ -28,13 +28,13 @@ impl Default for Ciphers {
 
 impl Ciphers {
     /// Whether this node encrypts and decrypts for the sessions of this tunnel.
-    pub fn is_anchor(&self, tunnel: TunnelId) -> bool {
+    pub(crate) fn is_anchor(&self, tunnel: TunnelId) -> bool {
         self.is_anchor[tunnel.group().index()]
     }
 
     /// Returns the session's cipher and this thread's key search budget, if this node is the one that
     /// encrypts and decrypts for the session.
-    pub fn get(&mut self, ids: SessionIds) -> Option<(&mut Cipher, &mut KeySearchBudget)> {
+    pub(crate) fn get(&mut self, ids: SessionIds) -> Option<(&mut Cipher, &mut KeySearchBudget)> {
         let is_anchor = self.is_anchor(ids.0);
         let cipher = self.by_group[ids.0.group().index()].get_mut(&ids)?;
         is_anchor.then_some((cipher, &mut self.budget))

@@ -17,7 +17,7 @@ mod tests;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use super::Direction;
-pub use divider::{DivisionStep, MEASURED_MAX, RateDivider, STEP_INTERVAL};
+pub use divider::{MEASURED_MAX, RateDivider, STEP_INTERVAL};
 pub use report::{PeerUsage, UsageReport};
 pub use samples::{RateSample, RateSampler, RateSamples, SAMPLES_MAX};
 

@@ -123,7 +123,7 @@ impl RateLimits {
     }
 
     /// Returns whether no limit applies in either direction.
-    pub fn is_unlimited(&self) -> bool {
+    pub(crate) fn is_unlimited(&self) -> bool {
         *self == Self::default()
     }
 }
@@ -182,7 +182,7 @@ impl RateLimit {
     }
 
     /// Returns how long it takes to send `octets` bytes at this rate.
-    pub fn time_of(&self, octets: usize) -> Duration {
+    pub(crate) fn time_of(&self, octets: usize) -> Duration {
         Duration::from_nanos(self.cost(octets) / STEPS_PER_NS)
     }
 

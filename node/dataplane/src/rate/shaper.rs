@@ -17,13 +17,13 @@ use crate::routes::TrustedKeyMap;
 use crate::slab::Slab;
 
 /// Maximum number of queued packets in one shaper. Further packets are dropped and counted as `rate_full`.
-pub const PACKETS_MAX: u32 = 16_384;
+pub(crate) const PACKETS_MAX: u32 = 16_384;
 /// A session's queue is limited to the number of free slots divided by this, so that a few flooded sessions
 /// cannot starve the others.
 const FREE_SLOTS_PER_PACKET: u32 = 4;
 /// Maximum number of queued packets per session. Beyond this or [`QUEUE_TIME_MAX`], the flow with the most
 /// bytes loses its oldest packet.
-pub const PACKETS_PER_SESSION_MAX: u32 = 1_024;
+pub(crate) const PACKETS_PER_SESSION_MAX: u32 = 1_024;
 /// Maximum length of a session's queue, as time at its rate. It matters only for flows that ignore CoDel's
 /// signals.
 const QUEUE_TIME_MAX: Duration = Duration::from_millis(125);
@@ -40,7 +40,7 @@ const WAITS_PER_PACKET_MAX: u8 = 2;
 pub type SessionIds = (u16, u16);
 
 /// The limit of one direction of a session, and its bucket.
-pub type LimitAndBucket<'a> = (RateLimit, &'a TokenBucket);
+pub(crate) type LimitAndBucket<'a> = (RateLimit, &'a TokenBucket);
 
 /// The result of offering a packet to the shaper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -29,7 +29,7 @@ impl ForwardingTable {
     }
 
     /// Those [`Self::bond_lines`] whose filters permit a packet. The caller has applied the filters of `first`.
-    pub fn permitted_lines(
+    pub(crate) fn permitted_lines(
         &self,
         first: u32,
         packet: &[u8],

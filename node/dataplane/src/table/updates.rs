@@ -11,7 +11,6 @@ use crate::bond::Bond;
 use crate::encapsulation::Encapsulation;
 use crate::entry::{SessionEntry, SessionRoute, TableUpdate, TunnelEntry};
 use crate::ipsec::{IpsecRequirements, Mode, Protection};
-use crate::sequence::ReceiveSequence;
 use crate::slab::NONE;
 use crate::{inner_mtu, mppe, shared_settings};
 
@@ -250,7 +249,6 @@ fn session_of(tunnel: &Tunnel, entry: &SessionEntry) -> Session {
         limited: !entry.limits.is_unlimited(),
         bond: entry.bond.as_ref().map(Bond::mode),
         magics: entry.magics,
-        receive: ReceiveSequence::default(),
         address: entry.address,
         routes: entry.routes.iter().map(|route| route.net).collect(),
         shared: entry.shared.clone(),

@@ -13,9 +13,9 @@ use crate::filter::rule::{ACK, End, RST, SYN};
 use crate::filter::{Action, Direction, Filter, FilterSet, Rule};
 
 /// Maximum number of rules in a list. Filters that need more use the slow path.
-pub const RULES_MAX: usize = 32;
+pub(super) const RULES_MAX: usize = 32;
 /// Number of lists. List 0 is reserved and sends all packets to the slow path.
-pub const LISTS_MAX: u32 = 2048;
+pub(crate) const LISTS_MAX: u32 = 2048;
 
 /// Port value for packets without ports.
 const NO_PORT: u32 = 65_536;
@@ -72,7 +72,7 @@ pub(super) struct RuleListAllocator {
 
 impl RuleListAllocator {
     /// Compiles `set` and replaces the lists of filter set `number`.
-    pub fn replace(&mut self, number: u16, set: &FilterSet, changes: &mut Vec<MapUpdate>) {
+    pub(super) fn replace(&mut self, number: u16, set: &FilterSet, changes: &mut Vec<MapUpdate>) {
         if number >= FILTERS_MAX {
             return;
         }
@@ -95,7 +95,7 @@ impl RuleListAllocator {
     }
 
     /// Makes a retired list available for reuse.
-    pub fn free(&mut self, slot: u32) {
+    pub(super) fn free(&mut self, slot: u32) {
         self.unused.push(slot);
     }
 }

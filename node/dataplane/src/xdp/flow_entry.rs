@@ -29,7 +29,7 @@ pub(super) const CARRIES_TAG: u8 = 128;
 const BONDED: u8 = 128;
 
 /// Only filter set IDs below this limit have rules in the kernel. Sessions with higher IDs use the slow path.
-pub const FILTERS_MAX: u16 = 1024;
+pub(super) const FILTERS_MAX: u16 = 1024;
 
 /// Flag in [`FlowEntry::burst`]: the session belongs to an aggregate, a rate limit on the sum of many
 /// sessions ([`FlowEntryPair::membership`]).

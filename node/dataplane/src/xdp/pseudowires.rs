@@ -33,13 +33,13 @@ pub(super) struct XdpPseudowireIndex {
 }
 
 impl XdpPseudowireIndex {
-    pub fn on(trunks: &[String]) -> Self {
+    pub(super) fn on(trunks: &[String]) -> Self {
         Self { trunks: trunks.to_vec(), ..Self::default() }
     }
 
     /// Adds the Ethernet fields to a session's flow entries if it is a pseudowire. Returns `None` if the
     /// session must use the slow path.
-    pub fn complete(
+    pub(super) fn complete(
         &self,
         table: &ForwardingTable,
         session: &Session,
@@ -72,7 +72,7 @@ impl XdpPseudowireIndex {
     }
 
     /// Adds the map keys for a pseudowire whose slots have just been written.
-    pub fn add_keys(
+    pub(crate) fn add_keys(
         &mut self,
         circuit: &EthernetPseudowire,
         flows: &FlowEntryPair,
@@ -86,7 +86,7 @@ impl XdpPseudowireIndex {
     }
 
     /// Removes the keys that still point to a pair of slots.
-    pub fn remove_keys(&mut self, pair: u32, changes: &mut Vec<MapUpdate>) {
+    pub(crate) fn remove_keys(&mut self, pair: u32, changes: &mut Vec<MapUpdate>) {
         for key in self.keys.remove(&pair).unwrap_or_default() {
             if self.named.get(&key).is_some_and(|slot| slot / 2 == pair) {
                 self.named.remove(&key);

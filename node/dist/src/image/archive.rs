@@ -13,7 +13,7 @@ use tar::{Builder, Header};
 
 /// The name, labels and entry point of an image.
 #[derive(Debug)]
-pub struct ImageMetadata<'a> {
+pub(crate) struct ImageMetadata<'a> {
     /// The image name with its tag, as used in a pod specification.
     pub name: &'a str,
     pub title: &'a str,
@@ -28,7 +28,7 @@ pub struct ImageMetadata<'a> {
 }
 
 /// Writes the image to `to`.
-pub fn write(to: &Path, about: &ImageMetadata<'_>, layer: &[u8]) -> std::io::Result<()> {
+pub(super) fn write(to: &Path, about: &ImageMetadata<'_>, layer: &[u8]) -> std::io::Result<()> {
     let mut packed = GzEncoder::new(Vec::new(), Compression::best());
     packed.write_all(layer)?;
     let packed = packed.finish()?;

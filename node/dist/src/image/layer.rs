@@ -34,22 +34,22 @@ enum LayerEntry {
 /// The image's files, by path without a leading slash. The tree is built in memory, so setting owners and
 /// capabilities does not require root.
 #[derive(Debug, Default)]
-pub struct FileTree(BTreeMap<String, LayerEntry>);
+pub(crate) struct FileTree(BTreeMap<String, LayerEntry>);
 
 impl FileTree {
     /// Adds a directory with the given mode and owner.
-    pub fn directory(&mut self, path: &str, mode: u32, owner: u32) {
+    pub(super) fn directory(&mut self, path: &str, mode: u32, owner: u32) {
         self.add(&format!("{path}/"), LayerEntry::Directory { mode, owner });
     }
 
     /// Adds a world-readable file.
-    pub fn text(&mut self, path: &str, text: impl Into<Vec<u8>>) {
+    pub(super) fn text(&mut self, path: &str, text: impl Into<Vec<u8>>) {
         self.add(path, LayerEntry::File { mode: 0o644, bytes: text.into(), privileged: false });
     }
 
     /// Adds an executable and its shared libraries, and returns the libraries' paths on the build host. If
     /// `privileged` is set, the executable gets [`CAPABILITIES`], limited to those that the container has.
-    pub fn program(&mut self, path: &str, from: &Path, privileged: bool) -> Result<Vec<PathBuf>> {
+    pub(super) fn program(&mut self, path: &str, from: &Path, privileged: bool) -> Result<Vec<PathBuf>> {
         let octets = read(from)?;
         self.add(path, LayerEntry::File { mode: 0o755, bytes: octets, privileged });
         let output = run(Command::new("ldd").arg(from))?;
@@ -65,7 +65,7 @@ impl FileTree {
     }
 
     /// Adds a symbolic link.
-    pub fn link(&mut self, path: &str, to: &str) {
+    pub(super) fn link(&mut self, path: &str, to: &str) {
         self.add(path, LayerEntry::Link(to.to_owned()));
     }
 
@@ -80,7 +80,7 @@ impl FileTree {
     }
 
     /// Returns the tree as a tar archive. All entries have the modification time `time`, in Unix seconds.
-    pub fn archive(&self, time: u64) -> std::io::Result<Vec<u8>> {
+    pub(super) fn archive(&self, time: u64) -> std::io::Result<Vec<u8>> {
         let mut archive = Builder::new(Vec::new());
         for (path, entry) in &self.0 {
             let mut header = Header::new_ustar();

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::package::licences::Package;
 
 /// Returns the SBOM for the binary's crates and for the `files` copied from the build host.
-pub fn generate(libraries: &[Package], files: &[PathBuf]) -> Result<String> {
+pub(super) fn generate(libraries: &[Package], files: &[PathBuf]) -> Result<String> {
     let crates = libraries.iter().map(|library| {
         let (name, version) = (&library.name, &library.version);
         let licence = library.license.as_deref().unwrap_or_default();

@@ -31,7 +31,7 @@ const ZSH: &str = "usr/share/zsh/vendor-completions";
 const FISH: &str = "usr/share/fish/vendor_completions.d";
 
 /// Installs the package's files under `root`, except the `DEBIAN` directory.
-pub fn lay_out(root: &Path, sources: &Path, program: &Path) -> Result<()> {
+pub(crate) fn lay_out(root: &Path, sources: &Path, program: &Path) -> Result<()> {
     let from = sources.join("node/package");
     for (name, path, is_run) in FILES {
         install_file(&from.join(name), &root.join(path), *is_run)?;
@@ -90,7 +90,7 @@ fn write_man_pages_and_completions(root: &Path) -> Result<()> {
 }
 
 /// Writes the changelog that Debian requires. `time` is in Unix seconds.
-pub fn write_changelog(root: &Path, version: &str, time: &str) -> Result<()> {
+pub(crate) fn write_changelog(root: &Path, version: &str, time: &str) -> Result<()> {
     let date = run(Command::new("date").args(["-u", "-R", "-d", &format!("@{time}")]))?;
     let text = format!(
         "holdfast ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- {MAINTAINER}  {date}"
@@ -102,7 +102,7 @@ pub fn write_changelog(root: &Path, version: &str, time: &str) -> Result<()> {
 
 /// Writes the `DEBIAN` directory: the control file, checksums, list of configuration files and maintainer
 /// scripts.
-pub fn write_control_files(
+pub(crate) fn write_control_files(
     root: &Path,
     sources: &Path,
     version: &str,
@@ -153,14 +153,14 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Copies a file and makes it world-readable, regardless of the umask.
-pub fn install_file(from: &Path, to: &Path, is_run: bool) -> Result<()> {
+pub(crate) fn install_file(from: &Path, to: &Path, is_run: bool) -> Result<()> {
     create_directory(to.parent().expect("a file is in a directory"))?;
     let mode = Permissions::from_mode(if is_run { 0o755 } else { 0o644 });
     let copied = fs::copy(from, to).and_then(|_| fs::set_permissions(to, mode));
     copied.map_err(|source| Error::io(from, source))
 }
 
-pub fn write(to: &Path, text: &str) -> Result<()> {
+pub(super) fn write(to: &Path, text: &str) -> Result<()> {
     create_directory(to.parent().expect("a file is in a directory"))?;
     let written = fs::write(to, text).and_then(|()| fs::set_permissions(to, Permissions::from_mode(0o644)));
     written.map_err(|source| Error::io(to, source))

@@ -38,7 +38,7 @@ struct Metadata {
 }
 
 #[derive(Debug, Deserialize)]
-pub struct Package {
+pub(crate) struct Package {
     id: String,
     pub name: String,
     pub version: String,
@@ -72,7 +72,7 @@ struct DependencyKind {
 }
 
 /// Writes `copyright`, `LICENSE-MIT` and `LICENCES.gz` into the package's documentation directory.
-pub fn write(sources: &Path, to: &Path) -> Result<()> {
+pub(crate) fn write(sources: &Path, to: &Path) -> Result<()> {
     write_file(&to.join("copyright"), COPYRIGHT)?;
     install_file(&sources.join("node/bpf/LICENSE-MIT"), &to.join("LICENSE-MIT"), false)?;
     let others = to.join("LICENCES");
@@ -81,7 +81,7 @@ pub fn write(sources: &Path, to: &Path) -> Result<()> {
 }
 
 /// Returns the third-party crates in the binary.
-pub fn libraries(sources: &Path) -> Result<Vec<Package>> {
+pub(crate) fn libraries(sources: &Path) -> Result<Vec<Package>> {
     let Metadata { packages, resolve } = toolchain::metadata(sources).map_err(Error::unmet)?;
     let program = packages.iter().find(|package| package.name == "holdfast");
     let program = program.map(|package| package.id.clone()).unwrap_or_default();
@@ -91,7 +91,7 @@ pub fn libraries(sources: &Path) -> Result<Vec<Package>> {
 }
 
 /// Returns the licences of `libraries`. Each text appears once, below the names of the crates that use it.
-pub fn texts(libraries: &[Package]) -> String {
+pub(crate) fn texts(libraries: &[Package]) -> String {
     let mut list = String::new();
     let mut texts: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for package in libraries {

@@ -11,7 +11,7 @@ const REPEATED: &str = "repeats a section. accel-ppp reads only the first sectio
 
 /// A line in a section.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Setting {
+pub(crate) struct Setting {
     /// The text before `=`.
     pub name: String,
     /// The text after `=`.
@@ -24,14 +24,14 @@ pub struct Setting {
 
 impl Setting {
     /// Returns the value, or an empty string if there is none.
-    pub fn text(&self) -> &str {
+    pub(super) fn text(&self) -> &str {
         self.value.as_deref().unwrap_or_default()
     }
 }
 
 /// The sections by name, each in the order of the file.
 #[derive(Debug, Default)]
-pub struct Settings {
+pub(super) struct Settings {
     sections: BTreeMap<String, Vec<Setting>>,
     current: Option<String>,
     /// The number of open braces.
@@ -43,7 +43,7 @@ impl Settings {
     ///
     /// # Errors
     /// There are too many files.
-    pub fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<Self, SourceError> {
+    pub(super) fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<Self, SourceError> {
         let mut settings = Self::default();
         let mut waiting: Vec<_> = files.take_first().into_iter().rev().collect();
         while let Some(line) = waiting.pop() {
@@ -64,18 +64,18 @@ impl Settings {
     }
 
     /// Whether the file has this section.
-    pub fn has(&self, section: &str) -> bool {
+    pub(super) fn has(&self, section: &str) -> bool {
         self.sections.contains_key(section)
     }
 
     /// The value of an option that has not been taken yet.
-    pub fn peek(&self, section: &str, name: &str) -> Option<&str> {
+    pub(super) fn peek(&self, section: &str, name: &str) -> Option<&str> {
         let mut all = self.sections.get(section)?.iter();
         all.find(|setting| setting.name == name).map(Setting::text)
     }
 
     /// Removes and returns an option. If it occurs more than once, the first occurrence applies.
-    pub fn take(&mut self, section: &str, name: &str, draft: &mut DraftConfig) -> Option<Setting> {
+    pub(super) fn take(&mut self, section: &str, name: &str, draft: &mut DraftConfig) -> Option<Setting> {
         let all = self.sections.get_mut(section)?;
         let mut found: Option<Setting> = None;
         for setting in all.extract_if(.., |setting| setting.name == name) {
@@ -92,13 +92,13 @@ impl Settings {
     }
 
     /// Removes and returns all options of a section that match the predicate `fits`.
-    pub fn take_all(&mut self, section: &str, fits: impl Fn(&Setting) -> bool) -> Vec<Setting> {
+    pub(crate) fn take_all(&mut self, section: &str, fits: impl Fn(&Setting) -> bool) -> Vec<Setting> {
         let all = self.sections.get_mut(section);
         all.map_or_else(Vec::new, |all| all.extract_if(.., |setting| fits(setting)).collect())
     }
 
     /// Returns the options that were not taken, each with the name of its section.
-    pub fn into_rest(self) -> impl Iterator<Item = (String, Setting)> {
+    pub(crate) fn into_rest(self) -> impl Iterator<Item = (String, Setting)> {
         let of_section = |(section, settings): (String, Vec<Setting>)| {
             settings.into_iter().map(move |setting| (section.clone(), setting))
         };

@@ -30,7 +30,7 @@ struct ConvertedRuleClause {
 
 /// One access list, with the rules that could be converted.
 #[derive(Debug)]
-pub struct AccessList {
+pub(crate) struct AccessList {
     name: String,
     is_extended: bool,
     origin: SourceLocation,
@@ -40,12 +40,18 @@ pub struct AccessList {
 
 impl AccessList {
     /// Creates an empty list.
-    pub fn new(name: &str, is_extended: bool, origin: SourceLocation) -> Self {
+    pub(super) fn new(name: &str, is_extended: bool, origin: SourceLocation) -> Self {
         Self { name: name.to_owned(), is_extended, origin, rules: Vec::new() }
     }
 
     /// Converts and adds a rule. Adds a warning if the rule cannot be converted exactly.
-    pub fn rule(&mut self, action: &str, words: &[&str], origin: SourceLocation, draft: &mut DraftConfig) {
+    pub(super) fn rule(
+        &mut self,
+        action: &str,
+        words: &[&str],
+        origin: SourceLocation,
+        draft: &mut DraftConfig,
+    ) {
         let keyword = |word: &str| KEYWORDS.into_iter().find(|keyword| keyword.starts_with(word));
         let words: Vec<&str> = words.iter().map(|word| keyword(word).unwrap_or(word)).collect();
         let found = if self.is_extended { extended(&words) } else { standard(&words) };
@@ -62,7 +68,7 @@ impl AccessList {
     }
 
     /// Adds the filters `NAME.in` and `NAME.out` to the draft.
-    pub fn add_to_draft(self, draft: &mut DraftConfig) {
+    pub(crate) fn add_to_draft(self, draft: &mut DraftConfig) {
         for (direction, other) in [("in", "out"), ("out", "in")] {
             let rules = self.rules.iter().map(|(rule, origin)| {
                 ValueWithOrigin::new(rule.replace("DIRECTION", direction), origin.clone())

@@ -12,7 +12,7 @@ const MALFORMED: &str = "is left out, so the sessions of these users are not swi
 
 /// One `setforward` command.
 #[derive(Debug)]
-pub struct SetForwardCommand {
+pub(crate) struct SetForwardCommand {
     /// A session is relayed to `endpoint` if its user name contains this text.
     pub mask: String,
     endpoint: SocketAddrV4,
@@ -22,7 +22,7 @@ pub struct SetForwardCommand {
 
 impl SetForwardCommand {
     /// Reads the words after `setforward`, or notes why they cannot be read.
-    pub fn read(line: &SourceLine, words: &[&str], draft: &mut DraftConfig) -> Option<Self> {
+    pub(super) fn read(line: &SourceLine, words: &[&str], draft: &mut DraftConfig) -> Option<Self> {
         let origin = line.origin("setforward");
         let read = || {
             let [mask, address, port, secret] = words else {
@@ -45,7 +45,7 @@ impl SetForwardCommand {
     }
 
     /// Builds the `[[forward]]` table. `number` makes its name unique.
-    pub fn table(self, number: usize, source: Option<&(Ipv4Addr, SourceLocation)>) -> DraftTable {
+    pub(super) fn table(self, number: usize, source: Option<&(Ipv4Addr, SourceLocation)>) -> DraftTable {
         let item = |text: String| ValueWithOrigin::new(text, self.origin.clone());
         let mut table = DraftTable::new("forward", Some(self.origin.clone()));
         table.set("name", item(format!("forward-{number}")));

@@ -12,7 +12,7 @@ use crate::draft::DraftConfig;
 use crate::source::SourceLine;
 
 /// Returns the address ranges that this l2tpns server assigns.
-pub fn ranges(
+pub(super) fn ranges(
     lines: &[SourceLine],
     variables: &BTreeMap<String, Variable>,
     draft: &mut DraftConfig,

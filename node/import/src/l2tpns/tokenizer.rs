@@ -2,7 +2,7 @@
 //! comment even inside quotes.
 
 /// The words of a line, without a comment.
-pub fn words(line: &str) -> Vec<String> {
+pub(super) fn words(line: &str) -> Vec<String> {
     let line = line.split('#').next().unwrap_or_default();
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     for c in line.chars() {

@@ -4,7 +4,7 @@ use super::Variable;
 use crate::draft::DraftConfig;
 use crate::source::SourceLocation;
 
-pub const BGP: &str = "routes are announced by BIRD 2, which runs next to Holdfast; the commented-out \
+pub(super) const BGP: &str = "routes are announced by BIRD 2, which runs next to Holdfast; the commented-out \
                        [anycast] section has these settings";
 const PPPOE: &str = "Holdfast serves only L2TP; keep l2tpns, or another server, for PPPoE";
 const LOG: &str = "Holdfast logs to standard error; [log] level sets the verbosity";

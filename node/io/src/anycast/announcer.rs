@@ -31,11 +31,11 @@ use crate::TunInterfaceHandle;
 use crate::netlink::{Netlink, ROUTE_PROTOCOL, Route};
 
 /// Metric of routes that are announced normally.
-pub const METRIC_READY: u32 = 100;
+pub(crate) const METRIC_READY: u32 = 100;
 /// Metric of backup routes for another node's sessions. They are announced with a slightly longer AS path.
-pub const METRIC_FALLBACK: u32 = 150;
+pub(crate) const METRIC_FALLBACK: u32 = 150;
 /// Metric of last-resort routes, which are announced with the longest AS path.
-pub const METRIC_LAST_RESORT: u32 = 200;
+pub(crate) const METRIC_LAST_RESORT: u32 = 200;
 
 /// Which routes the node announces, and with what preference.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +52,7 @@ pub enum AnnouncementLevel {
 
 /// The complete desired state of the announcements, as opposed to a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Announcement {
+pub(crate) struct Announcement {
     /// The announcement level.
     pub standing: AnnouncementLevel,
     /// The networks that every node announces whole: the address pools, and the configured blocks of static
@@ -67,13 +67,13 @@ pub struct Announcement {
 
 /// Changes to the subscriber networks outside the pools and blocks. Each network maps to the tunnel group of
 /// its session, or to `None` if it is gone.
-pub type SubscriberRouteChanges = BTreeMap<IpNet, Option<Group>>;
+pub(crate) type SubscriberRouteChanges = BTreeMap<IpNet, Option<Group>>;
 
 /// Changes to the offsets that tell BIRD the tags of networks. The offset of a network without communities is 0.
 pub type MetricOffsets = BTreeMap<IpNet, u32>;
 
 /// A backend that announces routes to the routers.
-pub trait Announcer: Send {
+pub(crate) trait Announcer: Send {
     /// Applies a bounded batch of route changes, and returns whether all are done. Must be called again until
     /// then, and periodically afterwards.
     ///
@@ -91,7 +91,7 @@ pub trait Announcer: Send {
 
 /// A failure to update the announced routes.
 #[derive(Debug, thiserror::Error)]
-pub enum AnnounceError {
+pub(crate) enum AnnounceError {
     /// The kernel rejected one or more route changes.
     #[error(
         "cannot update {failed} of the kernel routes that BIRD announces; the first is {to} in table \
@@ -111,7 +111,7 @@ pub enum AnnounceError {
 
 /// Announces routes by adding them to the kernel table that BIRD reads.
 #[derive(Debug)]
-pub struct BirdTableAnnouncer {
+pub(crate) struct BirdTableAnnouncer {
     netlink: Netlink,
     link: TunInterfaceHandle,
     table: u32,
@@ -134,7 +134,7 @@ impl BirdTableAnnouncer {
     ///
     /// # Errors
     /// The netlink socket cannot be opened.
-    pub fn open(
+    pub(crate) fn open(
         link: TunInterfaceHandle,
         table: u32,
         always: Vec<IpNet>,

@@ -24,7 +24,7 @@ const LOG_TARGET: &str = "holdfast::anycast::heartbeat";
 
 /// Handle of the heartbeat threads. Dropping it sends a shutdown message and stops them.
 #[derive(Debug)]
-pub struct Heartbeat {
+pub(crate) struct Heartbeat {
     restored: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
@@ -36,7 +36,7 @@ impl Heartbeat {
     ///
     /// # Errors
     /// A thread cannot be started, or the interface does not exist.
-    pub fn start(
+    pub(crate) fn start(
         parent: ParentConnection,
         link: TunInterfaceHandle,
         progress: Arc<ThreadProgressRegistry>,
@@ -86,7 +86,7 @@ impl Heartbeat {
     }
 
     /// Returns a counter of how often the link was set up again. Its routes must be re-added each time.
-    pub fn restored(&self) -> Arc<AtomicU64> {
+    pub(crate) fn restored(&self) -> Arc<AtomicU64> {
         self.restored.clone()
     }
 }

@@ -121,12 +121,12 @@ impl ParentConnection {
     }
 
     /// Notifies the parent that the daemon and its TUN device are going away.
-    pub fn farewell(&self) {
+    pub(crate) fn farewell(&self) {
         self.beat(HeartbeatMessage::SHUTDOWN);
     }
 
     /// Whether the parent has set our link down since the last call.
-    pub fn link_was_set_down(&self) -> bool {
+    pub(crate) fn link_was_set_down(&self) -> bool {
         let mut received = false;
         let mut message = [0; 8];
         while self.socket.recv(&mut message).is_ok() {

@@ -20,7 +20,7 @@ use ipnet::IpNet;
 
 /// The preference among sessions with the same network; the lowest wins. It compares the metric, the opening
 /// time (newest first) and the local IDs, so every node picks the same session.
-pub type RoutePreference = (u32, Reverse<u64>, SessionIds);
+pub(crate) type RoutePreference = (u32, Reverse<u64>, SessionIds);
 
 /// The subscriber networks outside all pools and blocks (configured ranges of static addresses), with the
 /// sessions that claim them.

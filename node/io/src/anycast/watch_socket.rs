@@ -27,7 +27,7 @@ const HEARTBEATS_PER_SEARCH: u32 = 10;
 
 /// The daemon's connection to the watch process.
 #[derive(Debug)]
-pub struct WatchProcessConnection {
+pub(crate) struct WatchProcessConnection {
     name: String,
     socket: Option<Socket>,
     /// The running search for the watch process's socket. It has its own thread, because it takes longer the
@@ -42,13 +42,13 @@ pub struct WatchProcessConnection {
 
 /// The watch process's listening socket.
 #[derive(Debug)]
-pub struct Listener {
+pub(crate) struct Listener {
     socket: Socket,
 }
 
 /// The watch process's end of a connection from a daemon.
 #[derive(Debug)]
-pub struct DaemonConnection {
+pub(crate) struct DaemonConnection {
     socket: Socket,
     /// The daemon's process ID, or 0 if it is in another PID namespace.
     pub pid: i32,
@@ -56,7 +56,7 @@ pub struct DaemonConnection {
 
 /// A message from the daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DaemonMessage {
+pub(crate) enum DaemonMessage {
     /// A heartbeat.
     Beat(HeartbeatMessage),
     /// The daemon is shutting down or has exited.
@@ -64,13 +64,13 @@ pub enum DaemonMessage {
 }
 
 /// Returns the abstract socket name for this TUN device, without the leading NUL byte.
-pub fn name(device: &str) -> String {
+pub(crate) fn name(device: &str) -> String {
     format!("holdfast-watch-{device}")
 }
 
 impl WatchProcessConnection {
     /// Creates the connection for the daemon with this TUN device. It connects with the first heartbeat.
-    pub fn new(device: &str) -> Self {
+    pub(crate) fn new(device: &str) -> Self {
         Self {
             name: name(device),
             socket: None,
@@ -88,12 +88,12 @@ impl WatchProcessConnection {
     }
 
     /// Whether a watch process receives the heartbeats.
-    pub fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         self.socket.is_some()
     }
 
     /// Sends a heartbeat. Never blocks.
-    pub fn beat(&mut self, beat: HeartbeatMessage) {
+    pub(crate) fn beat(&mut self, beat: HeartbeatMessage) {
         // Collect the search result even while connected, so that an unneeded connection is closed.
         let found = self.finish_search();
         let is_first = self.socket.is_none();
@@ -104,12 +104,12 @@ impl WatchProcessConnection {
     }
 
     /// Notifies the watch process that the daemon and its TUN device are going away.
-    pub fn farewell(&self) {
+    pub(crate) fn farewell(&self) {
         self.send(HeartbeatMessage::SHUTDOWN, None);
     }
 
     /// Returns whether the watch process has set the link down since the last call.
-    pub fn link_was_set_down(&mut self) -> bool {
+    pub(crate) fn link_was_set_down(&mut self) -> bool {
         let mut received = false;
         let mut message = [0; 8];
         while let Some(mut socket) = self.socket.as_ref() {
@@ -179,12 +179,12 @@ impl Listener {
     ///
     /// # Errors
     /// `AddrInUse` if root or this user already runs a watch process for the device.
-    pub fn open(device: &str) -> io::Result<Self> {
+    pub(crate) fn open(device: &str) -> io::Result<Self> {
         unix_socket::listen(&name(device)).map(|socket| Self { socket })
     }
 
     /// Accepts the next connection. A connection from another user is closed, and `Err` holds that user's ID.
-    pub fn accept(&self) -> Option<Result<DaemonConnection, u32>> {
+    pub(crate) fn accept(&self) -> Option<Result<DaemonConnection, u32>> {
         let (socket, _) = self.socket.accept().ok()?;
         socket.set_nonblocking(true).ok()?;
         let (uid, pid) = peer(&socket).ok()?;
@@ -194,7 +194,7 @@ impl Listener {
 
 impl DaemonConnection {
     /// Returns the next received message, without blocking.
-    pub fn hear(&self) -> Option<DaemonMessage> {
+    pub(crate) fn hear(&self) -> Option<DaemonMessage> {
         self.receive().map(|(message, _)| message)
     }
 
@@ -212,7 +212,7 @@ impl DaemonConnection {
     }
 
     /// Notifies the daemon that its link was set down.
-    pub fn tell_link_is_down(&self) {
+    pub(crate) fn tell_link_is_down(&self) {
         // If the socket is full, it already holds this message.
         let _ = self.socket.send(&LINK_IS_DOWN);
     }

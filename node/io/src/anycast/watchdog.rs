@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 /// The interval between the heartbeats of a healthy daemon.
-pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// If a timeout is handled more than this late, the monitoring process was itself delayed.
 const LATE_WAKEUP_THRESHOLD: Duration = Duration::from_millis(50);
 
@@ -58,7 +58,7 @@ impl HeartbeatMessage {
 
 /// The heartbeat timeouts of a monitoring process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WatchdogTimeouts {
+pub(crate) struct WatchdogTimeouts {
     /// The time without heartbeats after which the link is set down.
     pub silence: Duration,
     /// The time without heartbeats after which the daemon is killed. `None` means never.
@@ -67,16 +67,16 @@ pub struct WatchdogTimeouts {
 
 impl WatchdogTimeouts {
     /// The timeouts of the parent process, which sets the link down after three missed heartbeats.
-    pub const PARENT: Self =
+    pub(crate) const PARENT: Self =
         Self { silence: Duration::from_millis(300), dead: Some(Duration::from_secs(60)) };
     /// The timeouts of the watch process. It waits for five missed heartbeats, so that the parent process
     /// acts first if it can.
-    pub const BESIDE_BIRD: Self = Self { silence: Duration::from_millis(500), dead: None };
+    pub(crate) const BESIDE_BIRD: Self = Self { silence: Duration::from_millis(500), dead: None };
 }
 
 /// The action to take after a timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub(crate) enum Action {
     /// Set the link down and notify the daemon.
     LinkDown,
     /// Kill the daemon.
@@ -93,7 +93,7 @@ enum State {
 
 /// Tracks a daemon's heartbeats and detects timeouts.
 #[derive(Debug)]
-pub struct HeartbeatWatchdog {
+pub(crate) struct HeartbeatWatchdog {
     timeouts: WatchdogTimeouts,
     state: State,
     /// The start of the current timeout: the last heartbeat, or this process's own late wake-up.
@@ -108,7 +108,7 @@ pub struct HeartbeatWatchdog {
 
 impl HeartbeatWatchdog {
     /// Creates the state for a daemon that has not sent a heartbeat yet.
-    pub fn new(timeouts: WatchdogTimeouts, now: Duration) -> Self {
+    pub(crate) fn new(timeouts: WatchdogTimeouts, now: Duration) -> Self {
         Self {
             timeouts,
             state: State::Starting,
@@ -120,7 +120,7 @@ impl HeartbeatWatchdog {
     }
 
     /// Records a heartbeat.
-    pub fn handle_beat(&mut self, now: Duration, beat: HeartbeatMessage) {
+    pub(crate) fn handle_beat(&mut self, now: Duration, beat: HeartbeatMessage) {
         self.is_indispensable = beat.is_indispensable;
         self.timer_start = now;
         self.extended = false;
@@ -132,7 +132,7 @@ impl HeartbeatWatchdog {
 
     /// Stops the timeouts because the daemon is exiting. Its TUN device is gone, and its next start can take
     /// any time.
-    pub fn handle_farewell(&mut self) {
+    pub(crate) fn handle_farewell(&mut self) {
         self.state = match self.state {
             State::Starting | State::Alive | State::Unresponsive => State::Starting,
             State::Killed => State::Killed,
@@ -140,7 +140,7 @@ impl HeartbeatWatchdog {
     }
 
     /// Handles the deadline from [`HeartbeatWatchdog::poll_timeout`]. Received heartbeats must be handled first.
-    pub fn handle_timeout(&mut self, now: Duration) {
+    pub(crate) fn handle_timeout(&mut self, now: Duration) {
         let Some(due) = self.poll_timeout() else {
             return;
         };
@@ -161,7 +161,7 @@ impl HeartbeatWatchdog {
     }
 
     /// Returns the time without heartbeats after which the link is set down.
-    pub fn silence(&self) -> Duration {
+    pub(crate) fn silence(&self) -> Duration {
         match self.is_indispensable {
             true => INDISPENSABLE_TIMEOUT,
             false => self.timeouts.silence,
@@ -169,7 +169,7 @@ impl HeartbeatWatchdog {
     }
 
     /// Returns the next deadline.
-    pub fn poll_timeout(&self) -> Option<Duration> {
+    pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         match self.state {
             State::Alive => Some(self.timer_start + self.silence()),
             State::Unresponsive => self.timeouts.dead.map(|dead| self.timer_start + dead),
@@ -178,7 +178,7 @@ impl HeartbeatWatchdog {
     }
 
     /// Takes the pending action, if any.
-    pub fn poll_output(&mut self) -> Option<Action> {
+    pub(crate) fn poll_output(&mut self) -> Option<Action> {
         self.action.take()
     }
 }

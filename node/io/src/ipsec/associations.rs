@@ -14,7 +14,7 @@ const USUAL_PORT: u16 = 1701;
 
 /// Why a transport-mode policy for L2TP cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub enum UnusablePolicyReason {
+pub(crate) enum UnusablePolicyReason {
     #[error(
         "its SAs lack the unique marks that Holdfast needs; compare strongSwan's configuration with \
          \"holdfast ipsec swanctl-config\""
@@ -34,7 +34,7 @@ pub enum UnusablePolicyReason {
 
 /// The result of [`find`].
 #[derive(Debug, Default)]
-pub struct FoundAssociations {
+pub(crate) struct FoundAssociations {
     /// The usable SAs, from the oldest to the newest.
     pub associations: Vec<SaPair>,
     /// The clients that cannot be served.
@@ -43,7 +43,7 @@ pub struct FoundAssociations {
 
 /// The SAs for datagrams from these local `ports`. An SA that is in `before` keeps the port that was learnt for it,
 /// unless its policy names one: a new SA can briefly meet a leftover policy, because it is installed before its own.
-pub fn find(
+pub(super) fn find(
     policies: &[Policy],
     states: &[XfrmState],
     ports: &[u16],
@@ -139,7 +139,7 @@ pub(super) mod tests {
     const NAT: [u8; 4] = [198, 51, 100, 9];
 
     /// Builds the policy and SAs that strongSwan installs for a client behind a NAT.
-    pub fn client(mark: u32, nat_port: u16) -> (Policy, [XfrmState; 2]) {
+    pub(crate) fn client(mark: u32, nat_port: u16) -> (Policy, [XfrmState; 2]) {
         let [_, block] = Policy::guard(IpAddr::from(LOCAL).into(), 1701);
         let policy = Policy {
             destination: (IpAddr::from(NAT).into(), 52_000),

@@ -17,7 +17,7 @@ const SAME_NEGOTIATION_S: u64 = 1;
 
 /// The SAs and policies to delete.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct OrphanedSasAndPolicies<'a> {
+pub(crate) struct OrphanedSasAndPolicies<'a> {
     pub states: Vec<&'a XfrmState>,
     pub policies: Vec<&'a Policy>,
 }
@@ -33,7 +33,7 @@ struct XfrmEntriesOfMark<'a> {
 
 /// Finds the orphans. A mark is considered only if all its policies between two addresses protect L2TP on one
 /// of the `listen` sockets.
-pub fn find<'a>(
+pub(super) fn find<'a>(
     policies: &'a [Policy],
     states: &'a [XfrmState],
     rules: &IpsecRequirements,

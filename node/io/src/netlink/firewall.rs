@@ -32,7 +32,7 @@ const LEGACY_MODULES: [&str; 2] = ["ip_tables", "ip6_tables"];
 
 /// Firewall rules that apply to forwarded packets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum HostFirewall {
+pub(crate) enum HostFirewall {
     /// An nftables chain, by table name and chain name. Current versions of iptables also use nftables.
     Chain(String, String),
     /// A table of iptables-legacy.

@@ -55,7 +55,7 @@ const GUARD_BLOCK: u32 = u32::MAX;
 
 /// What a policy does with a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub(crate) enum Action {
     /// Encrypts the packet with ESP in transport mode.
     Transport,
     /// Encrypts the packet with ESP in another mode.
@@ -67,7 +67,7 @@ pub enum Action {
 
 /// The fields of an IPsec policy that Holdfast needs. A port or protocol of 0 matches all.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Policy {
+pub(crate) struct Policy {
     pub source: (IpNet, u16),
     pub destination: (IpNet, u16),
     pub protocol: u8,
@@ -86,7 +86,7 @@ pub struct Policy {
 
 /// One direction of a transport-mode SA that encrypts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct XfrmState {
+pub(crate) struct XfrmState {
     pub source: IpAddr,
     pub destination: IpAddr,
     pub spi: u32,
@@ -104,7 +104,7 @@ pub struct XfrmState {
 
 /// The result of waiting for an IPsec change notification from the kernel.
 #[derive(Debug)]
-pub enum XfrmNotification {
+pub(crate) enum XfrmNotification {
     /// The kernel's IPsec state may have changed, and must be read again. The list has only the policies that
     /// the notification reports as added or updated, so it can be empty.
     Changed(Vec<Policy>),
@@ -114,7 +114,7 @@ pub enum XfrmNotification {
 impl Policy {
     /// The two policies that block marked datagrams from a local address and port, unless another policy encrypts them.
     /// The one for unmarked datagrams comes first, so that plain LACs are never blocked.
-    pub fn guard(source: IpNet, port: u16) -> [Self; 2] {
+    pub(crate) fn guard(source: IpNet, port: u16) -> [Self; 2] {
         let any = IpNet::new(source.addr(), 0).expect("0 is a valid length").trunc();
         let policy = |priority, mask, action| Self {
             source: (source, port),
@@ -132,12 +132,12 @@ impl Policy {
     }
 
     /// Returns whether this policy equals `wanted`, apart from the fields that the kernel assigns.
-    pub fn is_installed_form_of(&self, wanted: &Self) -> bool {
+    pub(crate) fn is_installed_form_of(&self, wanted: &Self) -> bool {
         *wanted == Self { index: 0, added: 0, ..*self }
     }
 
     /// Returns the local and the remote end of the policy's selector.
-    pub fn local_and_remote(&self) -> [(IpNet, u16); 2] {
+    pub(crate) fn local_and_remote(&self) -> [(IpNet, u16); 2] {
         match self.direction {
             OUT => [self.source, self.destination],
             _ => [self.destination, self.source],
@@ -145,14 +145,14 @@ impl Policy {
     }
 
     /// Returns whether the policy can apply to packets without a mark, and so to packets on the fast path.
-    pub fn applies_to_plain_traffic(&self) -> bool {
+    pub(crate) fn applies_to_plain_traffic(&self) -> bool {
         let is_guard =
             Self::guard(self.source.0, self.source.1).iter().any(|guard| self.is_installed_form_of(guard));
         self.direction <= FORWARD && self.mark.0 == 0 && self.interface_id == 0 && !is_guard
     }
 
     /// Returns whether the policy applies to a datagram that a local socket sends with this mark.
-    pub fn matches(&self, from: SocketAddr, to: SocketAddr, mark: u32) -> bool {
+    pub(crate) fn matches(&self, from: SocketAddr, to: SocketAddr, mark: u32) -> bool {
         let has = |(net, port): (IpNet, u16), end: SocketAddr| {
             net.contains(&end.ip()) && [0, end.port()].contains(&port)
         };
@@ -163,7 +163,7 @@ impl Policy {
     }
 
     /// Returns whether the policy can apply to datagrams that a local socket sends.
-    pub fn is_for_local_udp(&self) -> bool {
+    pub(crate) fn is_for_local_udp(&self) -> bool {
         self.direction == OUT && self.interface_id == 0 && [0, UDP].contains(&self.protocol)
     }
 

@@ -49,7 +49,7 @@ pub struct MatchedRoute {
 
 /// One next hop of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Hop {
+pub(crate) struct Hop {
     /// Index of the interface.
     pub interface: u32,
     /// The gateway, or `None` if the destination is directly connected.
@@ -97,7 +97,7 @@ impl Netlink {
     ///
     /// # Errors
     /// The netlink request failed or timed out.
-    pub fn find_hops(
+    pub(crate) fn find_hops(
         &mut self,
         from: Option<IpAddr>,
         ingress: Option<u32>,

@@ -43,7 +43,7 @@ impl Netlink {
     ///
     /// # Errors
     /// The netlink request failed or timed out.
-    pub fn our_routes(&mut self, interface: u32, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
+    pub(crate) fn our_routes(&mut self, interface: u32, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
         let mut routes = Vec::new();
         self.dump_routes(0, ROUTE_PROTOCOL, |route| {
             routes.extend(parse_holdfast_route(route, interface, table))

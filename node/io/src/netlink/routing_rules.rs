@@ -78,7 +78,7 @@ impl Dropped {
 }
 
 impl DropRule {
-    pub fn of(rule: &RoutingRule) -> Option<Self> {
+    pub(crate) fn of(rule: &RoutingRule) -> Option<Self> {
         let mut kinds =
             [Dropped::All, Dropped::Unrouted].into_iter().chain(rule.destination.map(Dropped::IcmpTo));
         let dropped = kinds.find(|kind| rule.is_ours && kind.priority() == rule.priority)?;
@@ -117,7 +117,7 @@ impl Netlink {
     ///
     /// # Errors
     /// The netlink request failed or timed out.
-    pub fn routes_by_interface(&mut self) -> io::Result<bool> {
+    pub(crate) fn routes_by_interface(&mut self) -> io::Result<bool> {
         let rules = self.routing_rules()?;
         // On a host with `[[vrf]]`, the TUN interface and the NICs of the fast path are in the default VRF.
         let has_own_vrfs = rules.iter().any(|rule| rule.is_ours);
@@ -128,7 +128,7 @@ impl Netlink {
     ///
     /// # Errors
     /// The netlink request failed or timed out.
-    pub fn routes_by_user(&mut self, user: u32) -> io::Result<bool> {
+    pub(crate) fn routes_by_user(&mut self, user: u32) -> io::Result<bool> {
         let range = |rule: &[u8]| {
             let (first, last) = attribute(rule, UID_RANGE)?.split_at_checked(4)?;
             Some(parse_u32(first)?..=parse_u32(last)?)
@@ -140,7 +140,7 @@ impl Netlink {
     ///
     /// # Errors
     /// The netlink request failed or timed out.
-    pub fn lowest_routed_mark(&mut self) -> io::Result<Option<u32>> {
+    pub(crate) fn lowest_routed_mark(&mut self) -> io::Result<Option<u32>> {
         let mut marks = Vec::new();
         self.any_rule(|rule| {
             let [value, mask] =

@@ -53,7 +53,7 @@ pub(crate) struct VrfIcmpFilter {
 }
 
 impl VrfIcmpFilter {
-    pub fn new(tun: &str) -> Self {
+    pub(crate) fn new(tun: &str) -> Self {
         Self { table: format!("holdfast-{tun}-vrfs"), is_written: false }
     }
 
@@ -61,7 +61,7 @@ impl VrfIcmpFilter {
     ///
     /// # Errors
     /// EOPNOTSUPP or ENOENT if the kernel has no nftables for the inet family.
-    pub fn ensure(&mut self) -> io::Result<()> {
+    pub(crate) fn ensure(&mut self) -> io::Result<()> {
         let rules = rules();
         if !self.is_written || self.count_rules().ok() != Some(rules.len()) {
             self.replace(rules)?;
@@ -70,7 +70,7 @@ impl VrfIcmpFilter {
         Ok(())
     }
 
-    pub fn remove(&self) -> io::Result<()> {
+    pub(crate) fn remove(&self) -> io::Result<()> {
         self.replace(Vec::new())
     }
 

@@ -160,7 +160,7 @@ impl ThreadProgressRegistry {
     }
 
     /// Records whether a watch process is connected. The heartbeat thread calls this.
-    pub fn set_watched(&self, now: Duration, is_watched: bool) {
+    pub(crate) fn set_watched(&self, now: Duration, is_watched: bool) {
         let mut since = self.unwatched_since.lock();
         *since = (!is_watched).then(|| since.unwrap_or(now));
     }

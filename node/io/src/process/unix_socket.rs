@@ -16,7 +16,8 @@ use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, getsockopt
 use nix::unistd::geteuid;
 use socket2::{Domain, SockAddr, Socket, Type};
 
-pub use self::name::{SocketSearchResult, find, find_at_once, listen};
+pub(crate) use self::name::find_at_once;
+pub use self::name::{SocketSearchResult, find, listen};
 
 /// Maximum length of the text that accompanies a descriptor.
 const MESSAGE_MAX: usize = 256;

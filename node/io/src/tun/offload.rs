@@ -13,7 +13,7 @@ const UDP: c_uint = TUN_F_USO4 | TUN_F_USO6;
 
 /// The offloads that are enabled on a TUN device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct EnabledOffloads {
+pub(crate) struct EnabledOffloads {
     /// Packets in both directions are preceded by a [`VnetHeader`](holdfast_dataplane::offload::VnetHeader).
     pub header: bool,
     /// The kernel delivers several TCP segments as one GSO packet.

@@ -38,7 +38,7 @@ pub fn host_faults(config: &Config) -> io::Result<Vec<Vec<String>>> {
 }
 
 impl HostState {
-    pub fn read(netlink: &mut Netlink, config: &Config) -> io::Result<Self> {
+    pub(super) fn read(netlink: &mut Netlink, config: &Config) -> io::Result<Self> {
         let protocols = ["tcp", "udp"].into_iter().chain(config.uses_ip_transport().then_some("raw"));
         let is_shared = |protocol: &&str| {
             fs::read_to_string(format!("/proc/sys/net/ipv4/{protocol}_l3mdev_accept"))
@@ -68,30 +68,30 @@ impl HostState {
     }
 
     /// The address families that the kernel routes by rules. `true` is IPv6.
-    pub fn families(&self) -> Vec<bool> {
+    pub(super) fn families(&self) -> Vec<bool> {
         [false].into_iter().chain(self.rules.iter().any(|rule| rule.is_ipv6).then_some(true)).collect()
     }
 
     /// The device to isolate. If `[[vrf]] device` is wrong, the VRF is down, and its table still identifies the device.
-    pub fn device_of(&self, vrf: &VrfConfig) -> Option<&Link> {
+    pub(crate) fn device_of(&self, vrf: &VrfConfig) -> Option<&Link> {
         let named = self.links.get(&vrf.device).filter(|device| device.vrf_table.is_some());
         named.or_else(|| self.links.values().find(|link| link.vrf_table == Some(vrf.table)))
     }
 
     /// The operator's interfaces in a VRF.
-    pub fn uplinks(&self, vrf: &VrfConfig) -> impl Iterator<Item = &Link> {
+    pub(crate) fn uplinks(&self, vrf: &VrfConfig) -> impl Iterator<Item = &Link> {
         let names =
             self.device_of(vrf).and_then(|device| self.members.get(&device.index)).into_iter().flatten();
         names.filter_map(|name| self.links.get(name)).filter(|link| link.address != Some(vrf.vrf_id().mac()))
     }
 
     /// The table of a VRF's device, which may not be the configured one.
-    pub fn table_of(&self, vrf: &VrfConfig) -> Option<u32> {
+    pub(super) fn table_of(&self, vrf: &VrfConfig) -> Option<u32> {
         self.device_of(vrf)?.vrf_table
     }
 
     /// The host's addresses in a VRF.
-    pub fn addresses_in(&self, vrf: &VrfConfig) -> BTreeSet<IpAddr> {
+    pub(crate) fn addresses_in(&self, vrf: &VrfConfig) -> BTreeSet<IpAddr> {
         let inside = Vec::from_iter(self.uplinks(vrf).chain(self.device_of(vrf)).map(|link| link.index));
         self.addresses
             .iter()
@@ -101,13 +101,13 @@ impl HostState {
     }
 
     /// The index of a NIC, and for a bond also those of its members.
-    pub fn with_members(&self, nic: u32) -> Vec<u32> {
+    pub(super) fn with_members(&self, nic: u32) -> Vec<u32> {
         let members = self.members.get(&nic).into_iter().flatten();
         members.filter_map(|name| Some(self.links.get(name)?.index)).chain([nic]).collect()
     }
 
     /// The faults that affect all VRFs.
-    pub fn shared_faults(&self) -> Vec<String> {
+    pub(crate) fn shared_faults(&self) -> Vec<String> {
         let sockets = self.shared_protocols.iter().map(|protocol| {
             format!("subscribers in a VRF could reach this host's services; run: sysctl net.ipv4.{protocol}_l3mdev_accept=0")
         });
@@ -142,7 +142,7 @@ impl HostState {
     }
 
     /// The faults of one VRF's device and interfaces.
-    pub fn faults_of(&self, config: &Config, vrf: &VrfConfig) -> Vec<String> {
+    pub(crate) fn faults_of(&self, config: &Config, vrf: &VrfConfig) -> Vec<String> {
         let VrfConfig { device, table, .. } = vrf;
         let of_device = match self.links.get(device).map(|link| (link.vrf_table, link.is_up)) {
             None => Some(format!(

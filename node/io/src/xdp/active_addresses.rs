@@ -16,7 +16,7 @@ const SESSIONS_SAMPLED: usize = 4;
 
 /// The addresses of connected LACs and of sample subscribers.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct ActiveAddresses {
+pub(crate) struct ActiveAddresses {
     /// The local address and the LAC's address of each tunnel.
     pub lacs: BTreeSet<(Option<IpAddr>, IpAddr)>,
     /// One subscriber address for each address family in use in the default VRF.
@@ -25,7 +25,7 @@ pub struct ActiveAddresses {
 
 impl ActiveAddresses {
     /// Collects the addresses from the forwarding table.
-    pub fn of(table: &ForwardingTable) -> Self {
+    pub(super) fn of(table: &ForwardingTable) -> Self {
         let mut callers = Self::default();
         let (mut of_ipv4, mut of_ipv6) = (None, None);
         for id in 1..=u16::MAX {

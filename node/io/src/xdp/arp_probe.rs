@@ -27,7 +27,7 @@ const BROADCAST: [u8; 6] = [0xff; 6];
 
 /// An ARP request to a next hop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ArpRequest {
+pub(crate) struct ArpRequest {
     pub vlan: Option<u16>,
     /// The addresses of the interface that leads to the next hop.
     pub own_mac: [u8; 6],
@@ -38,7 +38,7 @@ pub struct ArpRequest {
 }
 
 impl ArpRequest {
-    pub fn frame(&self) -> Vec<u8> {
+    pub(super) fn frame(&self) -> Vec<u8> {
         let mut frame = [self.next_hop_mac.unwrap_or(BROADCAST), self.own_mac].concat();
         if let Some(vlan) = self.vlan {
             frame.extend([0x81, 0]);
@@ -59,7 +59,7 @@ impl ArpRequest {
 ///
 /// # Errors
 /// The kernel refused to send the requests.
-pub fn test(ports: &mut NicAttachments, nic: u32, requests: &[ArpRequest]) -> io::Result<ProbeResult> {
+pub(super) fn test(ports: &mut NicAttachments, nic: u32, requests: &[ArpRequest]) -> io::Result<ProbeResult> {
     let Some(first) = requests.first() else {
         return Ok(ProbeResult::NoNextHop);
     };

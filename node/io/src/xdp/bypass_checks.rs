@@ -11,7 +11,7 @@ use crate::netlink::ipsec::Policy;
 ///
 /// # Errors
 /// A netlink query failed.
-pub fn find(tun: &str) -> io::Result<Option<String>> {
+pub(super) fn find(tun: &str) -> io::Result<Option<String>> {
     let filtering =
         query_if_supported(libc::NETLINK_NETFILTER, |netlink| netlink.find_firewall(tun))?.flatten();
     if let Some(filtering) = filtering {

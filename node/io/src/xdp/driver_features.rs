@@ -27,13 +27,13 @@ const COMMAND_HEADER: usize = 4;
 
 /// Returns whether the driver supports native XDP in its current configuration, or `None` if the kernel does
 /// not report it.
-pub fn supports_native_xdp(interface: u32) -> Option<bool> {
+pub(crate) fn supports_native_xdp(interface: u32) -> Option<bool> {
     features(interface).map(|features| features & RUNS_PROGRAMS != 0)
 }
 
 /// Returns whether an interface can transmit XDP-redirected frames, or `None` if the kernel does not report
 /// it.
-pub fn sends_redirected(interface: u32) -> Option<bool> {
+pub(crate) fn sends_redirected(interface: u32) -> Option<bool> {
     features(interface).map(|features| features & SENDS_REDIRECTED != 0)
 }
 
@@ -48,7 +48,7 @@ pub(super) fn show_tags_remedy(nic: &str) -> String {
 
 /// Returns whether an interface strips VLAN tags before an XDP program sees the frame, or `None` if the
 /// kernel does not report it.
-pub fn strips_tags(interface: u32) -> Option<bool> {
+pub(crate) fn strips_tags(interface: u32) -> Option<bool> {
     let (mut netlink, family) = open(b"ethtool\0")?;
     let header = attributes(&[(DEVICE, interface.to_ne_bytes().to_vec())]);
     // The answer lists the active features by name.

@@ -10,17 +10,17 @@ const GET_CHANNELS: u32 = 0x3c;
 const REPLY_WORDS: usize = 49;
 
 /// The driver's name, as `ethtool -i` shows it.
-pub fn driver(interface: &str) -> Option<String> {
+pub(crate) fn driver(interface: &str) -> Option<String> {
     Some(text(&query(interface, GET_DRIVER)?[1..9]))
 }
 
 /// The version of the NIC's firmware, as `ethtool -i` shows it.
-pub fn firmware(interface: &str) -> Option<String> {
+pub(crate) fn firmware(interface: &str) -> Option<String> {
     Some(text(&query(interface, GET_DRIVER)?[17..25]))
 }
 
 /// The current and the highest number of channels that can transmit, as `ethtool -l` shows them.
-pub fn transmit_channels(interface: &str) -> Option<(u32, u32)> {
+pub(crate) fn transmit_channels(interface: &str) -> Option<(u32, u32)> {
     let [_, _, max_tx, _, max_combined, _, tx, _, combined, ..] = query(interface, GET_CHANNELS)?;
     Some((tx + combined, max_tx.max(max_combined)))
 }

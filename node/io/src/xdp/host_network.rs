@@ -18,7 +18,7 @@ const PROBED_MAX: usize = 4;
 
 /// The host's network configuration at one poll.
 #[derive(Debug)]
-pub struct HostNetwork {
+pub(crate) struct HostNetwork {
     /// All interfaces.
     pub links: Vec<Link>,
     /// The kernel's neighbour table.
@@ -51,7 +51,11 @@ impl HostNetwork {
     ///
     /// # Errors
     /// The kernel was too busy to answer.
-    pub fn read(callers: &ActiveAddresses, expected: &ConfiguredAddresses, tun: u32) -> io::Result<Self> {
+    pub(super) fn read(
+        callers: &ActiveAddresses,
+        expected: &ConfiguredAddresses,
+        tun: u32,
+    ) -> io::Result<Self> {
         let mut routes = RouteResolver { netlink: Netlink::open()?, next_hops: Vec::new() };
         let mut lacs = BTreeSet::new();
         for (own, lac) in &callers.lacs {
@@ -99,12 +103,12 @@ impl HostNetwork {
     }
 
     /// The interface with this index.
-    pub fn link(&self, index: u32) -> Option<&Link> {
+    pub(super) fn link(&self, index: u32) -> Option<&Link> {
         self.links.iter().find(|link| link.index == index)
     }
 
     /// Describes a route that is needed and missing.
-    pub fn missing_route(&self) -> Option<String> {
+    pub(crate) fn missing_route(&self) -> Option<String> {
         let side = self.sides.iter().find(|side| side.is_in_use && side.hops.is_empty());
         side.map(|side| format!("there is no route to {}", side.name))
     }
@@ -121,7 +125,7 @@ impl HostNetwork {
     }
 
     /// Describes a NIC that hides the VLANs of VRFs from the XDP program.
-    pub fn hidden_vrf_tags(&self) -> Option<String> {
+    pub(crate) fn hidden_vrf_tags(&self) -> Option<String> {
         let parents =
             BTreeSet::from_iter(self.vrf_vlans.values()).into_iter().filter_map(|index| self.link(*index));
         let mut nics = parents.flat_map(|nic| ingress_interfaces(nic, &self.links));
@@ -133,7 +137,7 @@ impl HostNetwork {
     }
 
     /// Builds the ARP requests that test these egress interfaces.
-    pub fn probes(&self, exits: &[EgressInterface]) -> Vec<ArpRequest> {
+    pub(super) fn probes(&self, exits: &[EgressInterface]) -> Vec<ArpRequest> {
         let request = |next_hop: NextHop| {
             let exit = exits.iter().find(|exit| exit.interface == next_hop.interface)?;
             let IpAddr::V4(address) = next_hop.address else {

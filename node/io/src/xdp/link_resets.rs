@@ -14,7 +14,7 @@ const RESET_ON_REPLACE: [&str; 1] = ["bnxt_en"];
 
 /// Whether the periodic NIC check may attach the XDP program to a NIC whose driver resets the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LinkResetPolicy {
+pub(crate) enum LinkResetPolicy {
     Allowed,
     Forbidden,
 }
@@ -45,17 +45,17 @@ impl LinksBeforeReset {
 }
 
 /// Whether attaching or detaching a program resets a NIC, or a member of a bond.
-pub fn on_attach(nic: &Link, links: &[Link]) -> bool {
+pub(crate) fn on_attach(nic: &Link, links: &[Link]) -> bool {
     drivers(nic, links).any(|driver| !NEVER_RESET.contains(&driver.as_str()))
 }
 
 /// Returns whether replacing the XDP program resets the link.
-pub fn on_replace(nic: &Link, links: &[Link]) -> bool {
+pub(crate) fn on_replace(nic: &Link, links: &[Link]) -> bool {
     drivers(nic, links).any(|driver| RESET_ON_REPLACE.contains(&driver.as_str()))
 }
 
 /// Returns whether closing one of these BPF links would reset a NIC's link.
-pub fn on_detach(config: FastPathConfig<'_>, hooks: &[XdpAttachment]) -> bool {
+pub(crate) fn on_detach(config: FastPathConfig<'_>, hooks: &[XdpAttachment]) -> bool {
     let links = if hooks.is_empty() { Vec::new() } else { links() };
     attached_nics(hooks, &links).any(|nic| config.simulates_resets || on_attach(nic, &links))
 }
@@ -64,7 +64,7 @@ pub fn on_detach(config: FastPathConfig<'_>, hooks: &[XdpAttachment]) -> bool {
 /// not delay other starts.
 ///
 /// A process that inherits BPF links and selects its NICs automatically attaches nothing at the start.
-pub fn are_due_at_start(config: FastPathConfig<'_>, inherited: &[XdpAttachment]) -> bool {
+pub(crate) fn are_due_at_start(config: FastPathConfig<'_>, inherited: &[XdpAttachment]) -> bool {
     let links = links();
     let is_candidate = |nic: &Link| {
         let is_nic =

@@ -19,7 +19,7 @@ const TRACKED_MAX: usize = 4096;
 
 /// A neighbour on an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct NextHop {
+pub(crate) struct NextHop {
     pub interface: u32,
     pub address: IpAddr,
 }
@@ -28,7 +28,7 @@ pub struct NextHop {
 type MacPair = [[u8; 6]; 2];
 
 /// The BPF map of the last known MAC addresses of next hops.
-pub struct NeighbourCache {
+pub(crate) struct NeighbourCache {
     map: HashMap<MapData, [u8; 20], MacPair>,
     copy: NeighbourMapCopy,
 }
@@ -43,7 +43,7 @@ struct NeighbourMapCopy {
 }
 
 impl NextHop {
-    pub fn of(neighbour: &Neighbour) -> Self {
+    pub(super) fn of(neighbour: &Neighbour) -> Self {
         Self { interface: neighbour.interface, address: neighbour.address }
     }
 
@@ -61,7 +61,7 @@ impl NextHop {
 }
 
 impl NeighbourCache {
-    pub fn take(kernel: &mut XdpProgram) -> Result<Self, FastPathError> {
+    pub(super) fn take(kernel: &mut XdpProgram) -> Result<Self, FastPathError> {
         let program = kernel.program.as_mut().expect("the program is not taken yet");
         let map = program.take_map("last_known").expect("defined in the BPF object");
         Ok(Self { map: map.try_into().map_err(load_error)?, copy: NeighbourMapCopy::default() })
@@ -69,7 +69,7 @@ impl NeighbourCache {
 
     /// Updates the map and triggers resolution for the neighbours on these interfaces. Returns whether all
     /// next hops are resolved.
-    pub fn refresh(&mut self, around: &HostNetwork, interfaces: &BTreeSet<u32>) -> bool {
+    pub(super) fn refresh(&mut self, around: &HostNetwork, interfaces: &BTreeSet<u32>) -> bool {
         let is_used = |hop: &NextHop| interfaces.contains(&hop.interface);
         let table: BTreeMap<_, _> = around.neighbours.iter().map(|one| (NextHop::of(one), one)).collect();
         let macs = |hop: &NextHop| Some([around.link(hop.interface)?.address?, table.get(hop)?.mac?]);

@@ -38,7 +38,7 @@ unsafe impl Pod for EgressEntry {}
 
 /// The XDP program's NIC attachments and interface maps. Dropping it detaches the program, unless another
 /// process holds the BPF links.
-pub struct NicAttachments {
+pub(crate) struct NicAttachments {
     program: Ebpf,
     own: HashMap<MapData, u32, u64>,
     ports: DevMapHash<MapData>,
@@ -68,7 +68,10 @@ impl AttachedNic {
 impl NicAttachments {
     /// Takes the program from `kernel`. The `inherited` BPF links run the previous process's program until
     /// [`Self::replace_inherited`].
-    pub fn take(kernel: &mut XdpProgram, inherited: Vec<XdpAttachment>) -> Result<Self, FastPathError> {
+    pub(super) fn take(
+        kernel: &mut XdpProgram,
+        inherited: Vec<XdpAttachment>,
+    ) -> Result<Self, FastPathError> {
         let mut program = kernel.program.take().expect("the program is not taken yet");
         let mut take = |name: &str| program.take_map(name).expect("defined in the BPF object");
         let [own, ports, exits, answers]: [Map; 4] = ["own", "ports", "exits", "answers"].map(&mut take);
@@ -88,17 +91,17 @@ impl NicAttachments {
     }
 
     /// Whether [`Self::replace_inherited`] has a program to replace.
-    pub fn is_inherited(&self) -> bool {
+    pub(crate) fn is_inherited(&self) -> bool {
         self.is_inherited
     }
 
     /// Returns the BPF links of all NICs, inherited or not.
-    pub fn bpf_links(&self) -> impl Iterator<Item = &XdpAttachment> {
+    pub(super) fn bpf_links(&self) -> impl Iterator<Item = &XdpAttachment> {
         self.attached.values().map(|attached| &attached.hook)
     }
 
     /// Replaces the previous process's program with ours. Returns the NICs on which that failed.
-    pub fn replace_inherited(&mut self) -> Vec<u32> {
+    pub(crate) fn replace_inherited(&mut self) -> Vec<u32> {
         let mut refusing = Vec::new();
         if !std::mem::take(&mut self.is_inherited) {
             return refusing;
@@ -118,7 +121,7 @@ impl NicAttachments {
     }
 
     /// Sets whether subscriber packets can be routed only while the TUN device exists.
-    pub fn set_needs_tun(&mut self, needs_tun: bool) {
+    pub(crate) fn set_needs_tun(&mut self, needs_tun: bool) {
         // An in-bounds write to an array map cannot fail.
         let _ = self.needs_tun.set(0, &u32::from(needs_tun), 0);
     }
@@ -127,7 +130,7 @@ impl NicAttachments {
     ///
     /// # Errors
     /// Why the kernel or the driver refuses.
-    pub fn attach(&mut self, nic: u32) -> Result<(), String> {
+    pub(super) fn attach(&mut self, nic: u32) -> Result<(), String> {
         let hook = XdpAttachment::new(nic, self.descriptor()).map_err(explain_attach_error)?;
         self.attached.insert(nic, AttachedNic::from_attachment(hook));
         Ok(())
@@ -138,7 +141,7 @@ impl NicAttachments {
     ///
     /// # Errors
     /// A map is full.
-    pub fn set_ingress(
+    pub(crate) fn set_ingress(
         &mut self,
         nic: u32,
         ingress: Vec<u32>,
@@ -170,7 +173,7 @@ impl NicAttachments {
     }
 
     /// Detaches the program from a NIC, which may reset its link. Its egress interfaces must be closed.
-    pub fn detach(&mut self, nic: u32) {
+    pub(super) fn detach(&mut self, nic: u32) {
         let Some(attached) = self.attached.remove(&nic) else {
             return;
         };
@@ -181,7 +184,7 @@ impl NicAttachments {
     }
 
     /// Allows the XDP program to send through this interface, on the CPUs below `cpus`.
-    pub fn open(&mut self, exit: EgressInterface, cpus: u32) -> Result<(), MapError> {
+    pub(super) fn open(&mut self, exit: EgressInterface, cpus: u32) -> Result<(), MapError> {
         let [high, low] = exit.vlan.unwrap_or_default().to_be_bytes();
         let entry = EgressEntry { port: exit.card, tag: [0, u8::from(exit.vlan.is_some()), high, low], cpus };
         self.exits.insert(&exit.interface, &entry, 0)
@@ -189,7 +192,7 @@ impl NicAttachments {
 
     /// Stops the XDP program from sending through these interfaces. On return, not even a cached route uses
     /// them.
-    pub fn close(&mut self, exits: impl IntoIterator<Item = EgressInterface>) {
+    pub(super) fn close(&mut self, exits: impl IntoIterator<Item = EgressInterface>) {
         let mut has_closed = false;
         for exit in exits {
             has_closed |= self.exits.remove(&exit.interface).is_ok();
@@ -201,19 +204,19 @@ impl NicAttachments {
     }
 
     /// Starts to count the ARP replies from a neighbour.
-    pub fn count_answers(&mut self, neighbour: Ipv4Addr) {
+    pub(crate) fn count_answers(&mut self, neighbour: Ipv4Addr) {
         // The map can hold all neighbours of one test. A neighbour without an entry is treated as not
         // responding.
         let _ = self.answers.insert(&neighbour.octets(), &0, 0);
     }
 
     /// The ARP replies since [`Self::count_answers`].
-    pub fn answers(&self, neighbour: Ipv4Addr) -> u64 {
+    pub(super) fn answers(&self, neighbour: Ipv4Addr) -> u64 {
         self.answers.get(&neighbour.octets(), 0).unwrap_or_default()
     }
 
     /// Ends [`Self::count_answers`].
-    pub fn forget_answers(&mut self, neighbour: Ipv4Addr) {
+    pub(crate) fn forget_answers(&mut self, neighbour: Ipv4Addr) {
         // The entry may already be gone, because two VLANs can have neighbours with the same address.
         let _ = self.answers.remove(&neighbour.octets());
     }
@@ -222,7 +225,7 @@ impl NicAttachments {
     ///
     /// # Errors
     /// The kernel rejected the request, as some kernels always do.
-    pub fn probe(&mut self, nic: u32, frame: &[u8], copies: u32) -> io::Result<()> {
+    pub(super) fn probe(&mut self, nic: u32, frame: &[u8], copies: u32) -> io::Result<()> {
         let Some(ifindex) = self.attached.get(&nic).and_then(|attached| attached.ingress.first()) else {
             return Ok(());
         };
@@ -288,7 +291,7 @@ pub(super) fn index_of(name: &str) -> Result<u32, FastPathError> {
 impl XdpProgram {
     /// Attaches the program to these interfaces and opens them for sending. An interface named `trunk` is set
     /// up for Ethernet pseudowires only.
-    pub fn attach(&mut self, interfaces: &[String]) -> Result<Vec<XdpAttachment>, String> {
+    pub(super) fn attach(&mut self, interfaces: &[String]) -> Result<Vec<XdpAttachment>, String> {
         let links = crate::netlink::Netlink::open().and_then(|mut netlink| netlink.links());
         let links = links.map_err(|error| error.to_string())?;
         let mut ports = NicAttachments::take(self, Vec::new()).map_err(|error| error.to_string())?;

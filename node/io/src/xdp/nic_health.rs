@@ -8,7 +8,7 @@ const UNANSWERED_PROBES_MAX: u32 = 4;
 
 /// The result of one probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ProbeResult {
+pub(crate) enum ProbeResult {
     /// A next hop has answered.
     Answered,
     /// No next hop has answered. The address is the first one that was probed.
@@ -23,14 +23,14 @@ pub enum ProbeResult {
 
 /// The ARP probe history of one NIC.
 #[derive(Debug, Default)]
-pub struct NicHealth {
+pub(crate) struct NicHealth {
     /// Unanswered probes since the last answer; `None` before the first answer.
     silent: Option<u32>,
 }
 
 impl NicHealth {
     /// Creates the state of a NIC that the previous process was already using.
-    pub fn already_verified() -> Self {
+    pub(crate) fn already_verified() -> Self {
         Self { silent: Some(0) }
     }
 
@@ -39,7 +39,7 @@ impl NicHealth {
     ///
     /// # Errors
     /// The reason why the NIC must not be used.
-    pub fn record_probe(&mut self, result: &ProbeResult, sends: Option<bool>) -> Result<(), String> {
+    pub(crate) fn record_probe(&mut self, result: &ProbeResult, sends: Option<bool>) -> Result<(), String> {
         self.silent = match result {
             ProbeResult::Answered => Some(0),
             ProbeResult::Silent(_) => self.silent.map(|silent| silent.saturating_add(1)),

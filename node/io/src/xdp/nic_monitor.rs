@@ -36,7 +36,7 @@ const FAILED_POLLS_MAX: u32 = 3;
 const SINGLE_BUFFER_MTU: u32 = 3000;
 
 /// Keeps the XDP program attached to, and enabled on, the right NICs.
-pub struct NicMonitor {
+pub(crate) struct NicMonitor {
     /// The interfaces that the operator has listed. If empty, the routes decide.
     listed: Vec<String>,
     expected: ConfiguredAddresses,
@@ -88,7 +88,7 @@ struct SelectedNics {
 }
 
 impl NicMonitor {
-    pub fn new(
+    pub(super) fn new(
         config: FastPathConfig<'_>,
         ports: NicAttachments,
         trunks: TrunkBpfMaps,
@@ -118,7 +118,11 @@ impl NicMonitor {
     }
 
     /// Polls once. `None` if the kernel was too busy to answer, in which case nothing changes.
-    pub fn poll(&mut self, callers: &ActiveAddresses, resets: LinkResetPolicy) -> Option<FastPathStatus> {
+    pub(super) fn poll(
+        &mut self,
+        callers: &ActiveAddresses,
+        resets: LinkResetPolicy,
+    ) -> Option<FastPathStatus> {
         // A starting process cannot wait for the next poll.
         let is_urgent = self.ports.is_inherited() || resets == LinkResetPolicy::Allowed;
         let attempts = if is_urgent { FAILED_POLLS_MAX } else { 1 };
@@ -132,22 +136,22 @@ impl NicMonitor {
     }
 
     /// Applies a new configuration.
-    pub fn reconfigure(&mut self, expected: ConfiguredAddresses) {
+    pub(super) fn reconfigure(&mut self, expected: ConfiguredAddresses) {
         self.expected = expected;
     }
 
     /// See [`super::FastPath::note_trunks`].
-    pub fn note_trunks(&mut self, usable: Vec<UsableTrunk>) {
+    pub(crate) fn note_trunks(&mut self, usable: Vec<UsableTrunk>) {
         self.trunks.usable = usable;
     }
 
     /// Allows a new attempt on the NICs that have rejected the XDP program.
-    pub fn forget_refusals(&mut self) {
+    pub(crate) fn forget_refusals(&mut self) {
         self.refused.clear();
     }
 
     /// Returns the BPF links of all NICs that have the XDP program.
-    pub fn bpf_links(&self) -> Vec<XdpAttachment> {
+    pub(super) fn bpf_links(&self) -> Vec<XdpAttachment> {
         let with_state = |hook: &XdpAttachment| XdpAttachment {
             is_open: self.nics.get(&hook.card).is_some_and(|nic| !nic.exits.is_empty()),
             ..hook.clone()
@@ -156,22 +160,22 @@ impl NicMonitor {
     }
 
     /// Returns whether detaching the XDP program would reset any link.
-    pub fn resets_on_detach(&self) -> bool {
+    pub(crate) fn resets_on_detach(&self) -> bool {
         self.nics.values().any(|nic| nic.resets)
     }
 
     /// The NICs whose links were reset since the last call.
-    pub fn take_reset(&mut self) -> Vec<String> {
+    pub(crate) fn take_reset(&mut self) -> Vec<String> {
         std::mem::take(&mut self.reset)
     }
 
     /// Describes each NIC that cannot transmit for all CPUs.
-    pub fn queue_advice(&self) -> Vec<String> {
+    pub(crate) fn queue_advice(&self) -> Vec<String> {
         self.nics.values().filter_map(|nic| nic.queues.as_ref()?.advice()).collect()
     }
 
     /// The time until the next poll.
-    pub fn poll_interval(&self) -> Duration {
+    pub(crate) fn poll_interval(&self) -> Duration {
         match self.unsettled {
             1..FAST_POLLS_MAX => FAST_POLL_INTERVAL,
             _ => POLL_INTERVAL,

@@ -30,7 +30,7 @@ const NOT_SHAPING: &[&str] = &[
 
 /// The routes to one side of the LNS: the LACs or the internet.
 #[derive(Debug)]
-pub struct LacOrInternetRoutes {
+pub(crate) struct LacOrInternetRoutes {
     /// The name used in messages.
     pub name: &'static str,
     /// The next hops of the routes to this side.
@@ -41,7 +41,7 @@ pub struct LacOrInternetRoutes {
 
 /// An egress interface of routes, with the NIC and VLAN on which its frames are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct EgressInterface {
+pub(crate) struct EgressInterface {
     /// The interface index.
     pub interface: u32,
     /// The index of the underlying NIC.
@@ -55,7 +55,7 @@ pub struct EgressInterface {
 /// # Errors
 /// A side has routes, but none through a usable NIC. All packets then take the slow path, so the XDP program
 /// is useless on the other NICs.
-pub fn choose(
+pub(super) fn choose(
     sides: &[LacOrInternetRoutes],
     links: &[Link],
     unsupported: impl Fn(&Link) -> Option<String>,
@@ -81,7 +81,7 @@ pub fn choose(
 }
 
 /// The NICs below the interfaces that the operator has listed, and the first reason why one of them cannot be used.
-pub fn listed_nics(
+pub(crate) fn listed_nics(
     names: &[String],
     links: &[Link],
     unsupported: impl Fn(&Link) -> Option<String>,
@@ -105,7 +105,7 @@ pub fn listed_nics(
 }
 
 /// Whether the operator has listed a NIC or a VLAN on it.
-pub fn is_listed(nic: u32, names: &[String], links: &[Link]) -> bool {
+pub(super) fn is_listed(nic: u32, names: &[String], links: &[Link]) -> bool {
     let mut listed = links.iter().filter(|link| names.contains(&link.name));
     listed.any(|link| link.index == nic || link.vlan.is_some() && link.below == Some(nic))
 }
@@ -114,7 +114,7 @@ pub fn is_listed(nic: u32, names: &[String], links: &[Link]) -> bool {
 ///
 /// # Errors
 /// The reason why the fast path cannot send through that interface.
-pub fn usable_nic(
+pub(crate) fn usable_nic(
     interface: u32,
     links: &[Link],
     unsupported: impl Fn(&Link) -> Option<String>,
@@ -137,7 +137,7 @@ fn check_nic(nic: &Link, unsupported: impl Fn(&Link) -> Option<String>) -> Resul
 ///
 /// # Errors
 /// The XDP program does not support this kind of interface.
-pub fn underlying_nic(interface: u32, links: &[Link]) -> Result<&Link, String> {
+pub(crate) fn underlying_nic(interface: u32, links: &[Link]) -> Result<&Link, String> {
     let find = |index: u32| links.iter().find(|link| link.index == index);
     let Some(link) = find(interface) else {
         return Err("an interface was just removed".to_owned());
@@ -191,7 +191,7 @@ fn bond_problem(nic: &Link, is_tagged: bool) -> Option<String> {
 
 /// Describes the qdisc that shapes an interface's egress traffic, if any: on the interface itself, its VLAN
 /// parent or a bond member.
-pub fn shaping(interface: u32, links: &[Link]) -> Option<String> {
+pub(super) fn shaping(interface: u32, links: &[Link]) -> Option<String> {
     let link = links.iter().find(|link| link.index == interface)?;
     if let Some(qdisc) = link.qdiscs.iter().find(|qdisc| !NOT_SHAPING.contains(&qdisc.as_str())) {
         return Some(format!("a tc qdisc ({qdisc}) shapes the traffic of {}", link.name));
@@ -211,7 +211,7 @@ fn unusable_vlan(nic: u32, links: &[Link]) -> Option<String> {
 }
 
 /// Returns the egress interfaces of a NIC: the NIC itself and its VLANs.
-pub fn egress_interfaces(nic: u32, links: &[Link]) -> Vec<EgressInterface> {
+pub(crate) fn egress_interfaces(nic: u32, links: &[Link]) -> Vec<EgressInterface> {
     let stacked =
         links.iter().filter(|link| underlying_nic(link.index, links).is_ok_and(|below| below.index == nic));
     stacked
@@ -221,7 +221,7 @@ pub fn egress_interfaces(nic: u32, links: &[Link]) -> Vec<EgressInterface> {
 
 /// Returns the interfaces on which the XDP program sees a NIC's frames: the members of a bond, or else the
 /// NIC itself.
-pub fn ingress_interfaces(nic: &Link, links: &[Link]) -> Vec<u32> {
+pub(crate) fn ingress_interfaces(nic: &Link, links: &[Link]) -> Vec<u32> {
     if nic.kind != "bond" {
         return vec![nic.index];
     }

@@ -170,7 +170,7 @@ pub struct SharedBpfMaps {
 }
 
 /// The loaded XDP program and its session maps.
-pub struct XdpProgram {
+pub(crate) struct XdpProgram {
     pub(super) maps: SharedBpfMaps,
     /// `None` after [`super::nic_attachment::NicAttachments`] has taken the program.
     pub(super) program: Option<Ebpf>,
@@ -206,7 +206,7 @@ pub struct XdpProgram {
 
 impl XdpProgram {
     /// Loads the XDP program into the kernel. The function is long because it lists every map.
-    pub fn load(config: FastPathConfig<'_>) -> Result<Self, FastPathError> {
+    pub(super) fn load(config: FastPathConfig<'_>) -> Result<Self, FastPathError> {
         let port = config.listen.first().map_or(0, SocketAddr::port);
         let port = u16::from_ne_bytes(port.to_be_bytes());
         let tun = index_of(config.tun)?;
@@ -285,13 +285,13 @@ impl XdpProgram {
     }
 
     /// Sets the time since boot at which the XDP program stops forwarding.
-    pub fn set_lease(&mut self, until_ns: u64) -> Result<(), MapError> {
+    pub(super) fn set_lease(&mut self, until_ns: u64) -> Result<(), MapError> {
         self.lease.set(0, &until_ns, 0)
     }
 
     /// Returns the memory-mapped counters and token buckets of a slot pair: the two flow entries of a
     /// session, one per direction.
-    pub fn slots(&self, pair: u32) -> SessionXdpSlots {
+    pub(super) fn slots(&self, pair: u32) -> SessionXdpSlots {
         SessionXdpSlots { directions: &self.slots.as_chunks().0[pair as usize], policed: self.policed(pair) }
     }
 
@@ -301,7 +301,7 @@ impl XdpProgram {
     }
 
     /// Removes the additional map entries of a slot pair that is no longer in use.
-    pub fn clear(&mut self, pair: u32) {
+    pub(super) fn clear(&mut self, pair: u32) {
         if self.slots[pair as usize * 2].way[TRAITS].load(Relaxed) & OUTER6 != 0 {
             // The entry may already have been removed with the program.
             let _ = self.ends6.remove(&pair);
@@ -313,17 +313,17 @@ impl XdpProgram {
     }
 
     /// How often the program has used a next hop's last known MAC address, because the kernel had none.
-    pub fn last_known_uses(&self) -> u64 {
+    pub(crate) fn last_known_uses(&self) -> u64 {
         self.counter(LAST_KNOWN)
     }
 
     /// The counter of the outcome `no_queue`.
-    pub fn packets_without_queue(&self) -> u64 {
+    pub(crate) fn packets_without_queue(&self) -> u64 {
         self.counter(NO_QUEUE)
     }
 
     /// See [`super::FastPath::failed_redirects`].
-    pub fn failed_redirects(&self) -> Option<u64> {
+    pub(super) fn failed_redirects(&self) -> Option<u64> {
         self.has_tracepoints.then(|| self.counter(UNSENT))
     }
 
@@ -333,7 +333,7 @@ impl XdpProgram {
     }
 
     /// The outcomes of all packets so far.
-    pub fn outcome_counts(&self) -> XdpPacketCounters {
+    pub(crate) fn outcome_counts(&self) -> XdpPacketCounters {
         let mut all: Vec<u64> = (0..DOWN).map(|at| self.counter(at)).collect();
         let [up, down, switched] = [all[FAST as usize], self.counter(DOWN), self.counter(ONWARD_TO)];
         all[FAST as usize] = up + down + switched;
@@ -341,7 +341,7 @@ impl XdpProgram {
     }
 
     /// Applies one update to the BPF maps. Retired slots and lists are reclaimed later, by the caller.
-    pub fn apply(&mut self, change: &MapUpdate) -> Result<(), MapError> {
+    pub(super) fn apply(&mut self, change: &MapUpdate) -> Result<(), MapError> {
         match change {
             MapUpdate::Write(flows, _) => self.write(flows),
             MapUpdate::Ids(ids, slot) => set_key(&mut self.by_id, *ids, *slot),
@@ -411,7 +411,7 @@ impl XdpProgram {
     /// Runs the XDP program on a packet as if it had arrived on `interface`. Returns the XDP action and the
     /// resulting packet.
     #[cfg(test)]
-    pub fn test_run(&mut self, interface: &str, packet: &[u8]) -> (u32, Vec<u8>) {
+    pub(super) fn test_run(&mut self, interface: &str, packet: &[u8]) -> (u32, Vec<u8>) {
         let program = self.program.as_mut().expect("a loaded program");
         run_on_packet(program, index_of(interface).expect("the interface exists"), packet)
     }

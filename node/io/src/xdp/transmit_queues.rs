@@ -15,15 +15,15 @@ use crate::netlink::Link;
 
 const QUEUE_PER_CPU_DRIVERS: [&str; 2] = ["mlx5_core", "i40e"];
 /// In tests, an interface with this name counts as having such a driver.
-pub const SIMULATED_NIC: &str = "queue-per-cpu";
+pub(crate) const SIMULATED_NIC: &str = "queue-per-cpu";
 /// The CPU limit of a NIC that transmits for every CPU.
-pub const ALL_CPUS: u32 = u32::MAX;
+pub(crate) const ALL_CPUS: u32 = u32::MAX;
 /// How long the warning stays after the last affected packet.
 const WARNING_TIME: Duration = Duration::from_secs(60);
 
 /// A NIC that transmits only for the CPUs whose number is below its queue count.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PerCpuQueues {
+pub(crate) struct PerCpuQueues {
     queues: u32,
     queues_max: u32,
     cpus: u32,
@@ -32,7 +32,7 @@ pub struct PerCpuQueues {
 
 impl PerCpuQueues {
     /// The queues of such a NIC, or of the member of a bond that has the fewest queues.
-    pub fn of(nic: &Link, links: &[Link]) -> Option<Self> {
+    pub(super) fn of(nic: &Link, links: &[Link]) -> Option<Self> {
         let members = nic_selection::ingress_interfaces(nic, links);
         let members = links.iter().filter(|link| members.contains(&link.index));
         members.filter_map(|link| Self::of_member(&link.name)).min()
@@ -54,7 +54,7 @@ impl PerCpuQueues {
     }
 
     /// The cause and the remedy, unless the NIC has a queue for each of the host's CPUs.
-    pub fn advice(&self) -> Option<String> {
+    pub(super) fn advice(&self) -> Option<String> {
         let Self { queues, cpus, nic, .. } = self;
         let remedy = match self.queues_max >= *cpus {
             true => format!("run \"ethtool -L {nic} combined {cpus}\", or move"),
@@ -70,7 +70,7 @@ impl PerCpuQueues {
 }
 
 /// The NIC transmits for the CPUs with a lower number than this.
-pub fn cpu_limit(queues: Option<&PerCpuQueues>) -> u32 {
+pub(crate) fn cpu_limit(queues: Option<&PerCpuQueues>) -> u32 {
     queues.map_or(ALL_CPUS, |nic| nic.queues)
 }
 
@@ -78,7 +78,7 @@ pub fn cpu_limit(queues: Option<&PerCpuQueues>) -> u32 {
 ///
 /// # Errors
 /// The process may use no such CPU, or `work` has failed.
-pub fn run_below<T>(limit: u32, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+pub(crate) fn run_below<T>(limit: u32, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     if limit == ALL_CPUS {
         return work();
     }
@@ -95,7 +95,7 @@ pub fn run_below<T>(limit: u32, work: impl FnOnce() -> io::Result<T>) -> io::Res
 
 /// Warns only while packets are affected, because a shortage is harmless if no NIC interrupts those CPUs.
 #[derive(Debug, Default)]
-pub struct QueueWarnings {
+pub(crate) struct QueueWarnings {
     pub texts: Vec<String>,
     packets: u64,
     until: Duration,
@@ -103,7 +103,7 @@ pub struct QueueWarnings {
 
 impl QueueWarnings {
     /// `packets` is the counter of the outcome `no_queue`.
-    pub fn update(&mut self, advice: Vec<String>, packets: u64, now: Duration) {
+    pub(super) fn update(&mut self, advice: Vec<String>, packets: u64, now: Duration) {
         if std::mem::replace(&mut self.packets, packets) != packets {
             self.until = now + WARNING_TIME;
         }

@@ -12,7 +12,7 @@ use super::{driver_features, nic_selection};
 use crate::netlink::Link;
 
 /// `PORTS_MAX` of `node/bpf/maps.h`.
-pub const TRUNKS_MAX: usize = 64;
+pub(crate) const TRUNKS_MAX: usize = 64;
 
 /// The fields of `struct trunk` in `node/bpf/fast.h`: number, port, MTU, whether one pseudowire has the whole
 /// port, and the CPU limit.
@@ -20,7 +20,7 @@ type TrunkMapEntry = [u32; 5];
 
 /// A trunk on which the slow path can serve every pseudowire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UsableTrunk {
+pub(crate) struct UsableTrunk {
     /// The index of its interface.
     pub interface: u32,
     /// Whether one pseudowire has the whole port.
@@ -28,7 +28,7 @@ pub struct UsableTrunk {
 }
 
 /// The BPF maps of the trunks.
-pub struct TrunkBpfMaps {
+pub(crate) struct TrunkBpfMaps {
     /// The interfaces that may be trunks. The position of each is its number.
     names: Vec<String>,
     pub usable: Vec<UsableTrunk>,
@@ -40,7 +40,7 @@ pub struct TrunkBpfMaps {
 
 impl TrunkBpfMaps {
     /// Takes the maps from `kernel`.
-    pub fn take(kernel: &mut XdpProgram, names: &[String]) -> Result<Self, FastPathError> {
+    pub(super) fn take(kernel: &mut XdpProgram, names: &[String]) -> Result<Self, FastPathError> {
         let program = kernel.program.as_mut().expect("the program is not taken yet");
         let mut take = |name: &str| program.take_map(name).expect("defined in the BPF object");
         Ok(Self {
@@ -53,7 +53,7 @@ impl TrunkBpfMaps {
     }
 
     /// Why a NIC that carries a trunk must not get the program.
-    pub fn unsupported_reason(&self, nic: &Link, trunks: &[String]) -> Option<String> {
+    pub(crate) fn unsupported_reason(&self, nic: &Link, trunks: &[String]) -> Option<String> {
         let is_listed = trunks.contains(&nic.name) && self.names.contains(&nic.name);
         (!is_listed).then(|| {
             "it carries a trunk of Ethernet pseudowires, which uses the fast path only on a node without a cluster, and only if \
@@ -66,7 +66,7 @@ impl TrunkBpfMaps {
     ///
     /// # Errors
     /// The reason why the trunk cannot be used. The caller must then close it.
-    pub fn open(&mut self, nic: &Link, links: &[Link], cpus: u32) -> Result<(), String> {
+    pub(super) fn open(&mut self, nic: &Link, links: &[Link], cpus: u32) -> Result<(), String> {
         let number = self.names.iter().position(|name| *name == nic.name);
         let usable = self.usable.iter().find(|usable| usable.interface == nic.index);
         let (number, usable) =
@@ -93,12 +93,12 @@ impl TrunkBpfMaps {
     }
 
     /// Whether the program forwards the frames of this NIC.
-    pub fn is_open(&self, nic: u32) -> bool {
+    pub(super) fn is_open(&self, nic: u32) -> bool {
         self.open.contains_key(&nic)
     }
 
     /// Sends this NIC's frames to the slow path.
-    pub fn close(&mut self, nic: u32) {
+    pub(super) fn close(&mut self, nic: u32) {
         let Some((entry, ingress)) = self.open.remove(&nic) else {
             return;
         };
@@ -110,7 +110,7 @@ impl TrunkBpfMaps {
 }
 
 /// Whether one of the trunks is this NIC, or an interface on top of it.
-pub fn is_carried_by(nic: &Link, trunks: &[String], links: &[Link]) -> bool {
+pub(crate) fn is_carried_by(nic: &Link, trunks: &[String], links: &[Link]) -> bool {
     // Stop at a veth, because the kernel reports its peer as its parent.
     let below =
         |link: &&Link| links.iter().find(|below| link.kind != "veth" && Some(below.index) == link.below);

@@ -8,7 +8,7 @@ const WAITING_MAX: usize = 262_144;
 
 /// A queue that buffers items until it is released.
 #[derive(Debug)]
-pub struct UpdateQueue<T> {
+pub(crate) struct UpdateQueue<T> {
     /// The queued items, or `None` after the release.
     waiting: Mutex<Option<Vec<T>>>,
     not_full: Condvar,
@@ -16,12 +16,12 @@ pub struct UpdateQueue<T> {
 
 impl<T> UpdateQueue<T> {
     /// Creates a backlog that queues all items.
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self { waiting: Mutex::new(Some(Vec::new())), not_full: Condvar::new() }
     }
 
     /// Queues `item`, or returns it if the backlog has been released.
-    pub fn enqueue(&self, item: T) -> Option<T> {
+    pub(super) fn enqueue(&self, item: T) -> Option<T> {
         let is_full = |waiting: &mut Option<Vec<T>>| {
             waiting.as_ref().is_some_and(|waiting| waiting.len() >= WAITING_MAX)
         };
@@ -37,7 +37,7 @@ impl<T> UpdateQueue<T> {
     }
 
     /// Passes all queued items to `take`, including those that arrive meanwhile. Later items are not queued.
-    pub fn release(&self, mut take: impl FnMut(T)) {
+    pub(super) fn release(&self, mut take: impl FnMut(T)) {
         loop {
             let mut waiting = self.lock();
             let next = waiting.take().filter(|next| !next.is_empty());

@@ -25,7 +25,7 @@ pub(super) struct VrfMaps {
 }
 
 impl VrfMaps {
-    pub fn new(prefixes: Map, mut take: impl FnMut(&str) -> Map) -> Result<Self, MapError> {
+    pub(super) fn new(prefixes: Map, mut take: impl FnMut(&str) -> Map) -> Result<Self, MapError> {
         Ok(Self {
             interfaces: take("vrfs").try_into()?,
             vlans: take("vrf_vlans").try_into()?,
@@ -37,7 +37,7 @@ impl VrfMaps {
     }
 
     /// Reads back what [`Self::set_prefix`] has written.
-    pub fn prefixes(&self) -> impl Iterator<Item = (VrfId, IpNet, u32)> {
+    pub(super) fn prefixes(&self) -> impl Iterator<Item = (VrfId, IpNet, u32)> {
         self.prefixes.iter().map_while(Result::ok).filter_map(|(key, slot)| {
             let [id0, id1, family0, family1, bytes @ ..] = key.data();
             let address = match [family0, family1] {
@@ -49,13 +49,13 @@ impl VrfMaps {
         })
     }
 
-    pub fn set_prefix(&mut self, vrf: VrfId, net: IpNet, slot: Option<u32>) -> Result<(), MapError> {
+    pub(crate) fn set_prefix(&mut self, vrf: VrfId, net: IpNet, slot: Option<u32>) -> Result<(), MapError> {
         set_prefix_key(&mut self.prefixes, &prefix_key(vrf, net), slot)
     }
 
     /// Protects a VRF's networks before it allows uploads. They stay protected after the VRF's removal, because a
     /// packet may still be in the program.
-    pub fn set_vrf(&mut self, vrf: VrfId, entry: Option<&VrfEntry>) -> Result<(), MapError> {
+    pub(crate) fn set_vrf(&mut self, vrf: VrfId, entry: Option<&VrfEntry>) -> Result<(), MapError> {
         let Some(entry @ VrfEntry { links, .. }) = entry else {
             self.interfaces.set(vrf.0.into(), &[0; 2], 0)?;
             return self.set_vlans(vrf, &BTreeMap::new());

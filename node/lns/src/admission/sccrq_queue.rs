@@ -19,15 +19,15 @@ use std::time::Duration;
 pub const WAITING_MAX: usize = 32_768;
 
 /// Maximum queued messages per source address. Further messages are dropped.
-pub const WAITING_PER_SOURCE_MAX: usize = 1_024;
+pub(crate) const WAITING_PER_SOURCE_MAX: usize = 1_024;
 
 /// Maximum size of a queued message in bytes. A typical SCCRQ has 100 to 300, and a queue full of
 /// maximum-size datagrams would exhaust memory.
-pub const WAITING_BYTES_MAX: usize = 1_024;
+pub(crate) const WAITING_BYTES_MAX: usize = 1_024;
 
 /// A queued message expires if it is not retransmitted for this long. A LAC retransmits after 1, 2, 4 and 8
 /// s.
-pub const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long after its first arrival a message is kept once its LAC has sent all retransmissions. The LAC then
 /// waits 16 s before it gives up, 31 s after its first attempt (RFC 2661 §5.8). In a mass redial all LACs
@@ -56,7 +56,7 @@ pub struct PendingSccrq {
 
 /// The queue of SCCRQs that wait for admission. Messages are keyed by a hash that an attacker cannot predict.
 #[derive(Debug, Default)]
-pub struct SccrqQueue {
+pub(crate) struct SccrqQueue {
     waiters: HashMap<u64, QueuedSccrq>,
     repeated: FairQueue,
     single: FairQueue,
@@ -87,23 +87,23 @@ struct FairQueue {
 
 impl SccrqQueue {
     /// Returns the number of queued messages.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.waiters.len()
     }
 
     /// Returns whether the queue is empty.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.waiters.is_empty()
     }
 
     /// Returns whether any message from `source` is queued.
-    pub fn has(&self, source: IpAddr) -> bool {
+    pub(crate) fn has(&self, source: IpAddr) -> bool {
         self.repeated.size(source) + self.single.size(source) > 0
     }
 
     /// Queues a message, or records the retransmission of a queued one. Returns `false` if the queue is full
     /// or the message is too long.
-    pub fn put(&mut self, now: Duration, waiter: &PendingSccrq) -> bool {
+    pub(crate) fn put(&mut self, now: Duration, waiter: &PendingSccrq) -> bool {
         if waiter.datagram.len() > WAITING_BYTES_MAX {
             return false;
         }
@@ -132,7 +132,7 @@ impl SccrqQueue {
 
     /// Dequeues up to `most` messages: retransmitted ones first, and round robin by source. `admit` returns
     /// whether a source gets a slot, or `None` if no source can get one now.
-    pub fn take(
+    pub(crate) fn take(
         &mut self,
         now: Duration,
         most: usize,

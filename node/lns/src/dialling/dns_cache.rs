@@ -19,7 +19,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shorter timeout after a failed lookup, so that a DNS outage does not delay every call.
 const LOOKUP_TIMEOUT_AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// Maximum concurrent lookups. Further lookups are deferred.
-pub const LOOKUPS_MAX: usize = 32;
+pub(crate) const LOOKUPS_MAX: usize = 32;
 /// Maximum cached names. The least recently resolved name is evicted.
 const NAMES_MAX: usize = 4_096;
 /// Maximum addresses stored per name.

@@ -38,9 +38,9 @@ const ROUTER_LIFETIME_S: u16 = 9000;
 /// The valid lifetime of a prefix in seconds. It is longer than any outage that sessions survive. It is
 /// shorter than the RFC's default of a month, because the prefix may go to another subscriber after a
 /// reconnect.
-pub const VALID_LIFETIME_S: u32 = 86_400;
+pub(crate) const VALID_LIFETIME_S: u32 = 86_400;
 /// The preferred lifetime of a prefix in seconds, chosen for the same reasons as [`VALID_LIFETIME_S`].
-pub const PREFERRED_LIFETIME_S: u32 = 14_400;
+pub(crate) const PREFERRED_LIFETIME_S: u32 = 14_400;
 
 const ROUTER_ADVERTISEMENT: u8 = 134;
 const HOP_LIMIT: u8 = 64;
@@ -52,7 +52,7 @@ const RDNSS: u8 = 25;
 
 /// The contents of a Router Advertisement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Advertisement {
+pub(crate) struct Advertisement {
     /// The /64 for SLAAC.
     pub prefix: Option<Ipv6Net>,
     /// The link MTU in bytes. It is omitted if it is below the IPv6 minimum.
@@ -65,7 +65,7 @@ pub struct Advertisement {
 
 impl Advertisement {
     /// Encodes the ICMPv6 message, with a zero checksum.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let flags = if self.other { OTHER_CONFIG_FLAG } else { 0 };
         let mut message = vec![ROUTER_ADVERTISEMENT, 0, 0, 0, HOP_LIMIT, flags];
         message.extend_from_slice(&ROUTER_LIFETIME_S.to_be_bytes());
@@ -93,7 +93,7 @@ impl Advertisement {
 
 /// The timer for a link's Router Advertisements.
 #[derive(Debug)]
-pub struct AdvertisementTimer {
+pub(crate) struct AdvertisementTimer {
     next: Duration,
     last: Option<Duration>,
     /// Number of initial advertisements still to send.
@@ -103,32 +103,32 @@ pub struct AdvertisementTimer {
 
 impl AdvertisementTimer {
     /// Starts the schedule for a link that has just opened.
-    pub fn begin(now: Duration, entropy: SeededRng) -> Self {
+    pub(crate) fn begin(now: Duration, entropy: SeededRng) -> Self {
         Self { next: now + FIRST_DELAY, last: None, left: INITIAL_ADVERTISEMENTS, entropy }
     }
 
     /// Resumes the schedule for a link that was already open. The first advertisement is at a random time
     /// within the maximum interval, to avoid a burst after a failover.
-    pub fn go_on(now: Duration, entropy: SeededRng) -> Self {
+    pub(crate) fn go_on(now: Duration, entropy: SeededRng) -> Self {
         let mut schedule = Self { left: 0, ..Self::begin(now, entropy) };
         schedule.next = now + schedule.random_between(Duration::ZERO, MAX_INTERVAL);
         schedule
     }
 
     /// Returns when the next advertisement is due.
-    pub fn next(&self) -> Duration {
+    pub(crate) fn next(&self) -> Duration {
         self.next
     }
 
     /// Schedules the reply to a Router Solicitation.
-    pub fn solicited(&mut self, now: Duration) {
+    pub(crate) fn solicited(&mut self, now: Duration) {
         let delay = self.random_between(Duration::ZERO, MAX_DELAY);
         let earliest = self.last.map_or(now, |last| last + MIN_DELAY_BETWEEN);
         self.next = self.next.min((now + delay).max(earliest));
     }
 
     /// Returns whether an advertisement is due, and if so schedules the next one.
-    pub fn handle_timeout(&mut self, now: Duration) -> bool {
+    pub(crate) fn handle_timeout(&mut self, now: Duration) -> bool {
         if now < self.next {
             return false;
         }

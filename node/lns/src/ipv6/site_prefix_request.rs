@@ -12,18 +12,18 @@ use super::{frame, link_local_address};
 
 /// Wraps the DHCPv6 client's messages in IPv6 packets and PPP frames.
 #[derive(Debug)]
-pub struct PrefixDelegationClient(Client);
+pub(crate) struct PrefixDelegationClient(Client);
 
 impl PrefixDelegationClient {
     /// Starts the client once IPV6CP is open on the site's link. `held` is the prefix already stored in the
     /// row.
-    pub fn begin(now: Duration, site: &str, held: Option<Ipv6Net>, seed: impl Into<Seed>) -> Self {
+    pub(crate) fn begin(now: Duration, site: &str, held: Option<Ipv6Net>, seed: impl Into<Seed>) -> Self {
         Self(Client::begin(now, site, held, seed))
     }
 
     /// Handles an IPv6 packet from the remote LNS, and returns whether the delegated prefix changed or was
     /// lost. Router Advertisements are ignored, because this side is a router.
-    pub fn handle_packet(&mut self, now: Duration, duid: Duid, octets: &[u8]) -> bool {
+    pub(crate) fn handle_packet(&mut self, now: Duration, duid: Duid, octets: &[u8]) -> bool {
         match packet::parse(octets) {
             Some(ReceivedPacket::Answer(message)) => self.0.handle_message(now, duid, message),
             _ => false,
@@ -31,18 +31,18 @@ impl PrefixDelegationClient {
     }
 
     /// Returns a PPP frame for the remote LNS if one is due. The prefix may expire in this call.
-    pub fn handle_timeout(&mut self, now: Duration, duid: Duid, ppp: &PppRow) -> Option<Vec<u8>> {
+    pub(crate) fn handle_timeout(&mut self, now: Duration, duid: Duid, ppp: &PppRow) -> Option<Vec<u8>> {
         let message = self.0.handle_timeout(now, duid)?;
         Some(frame(&packet::dhcp_to_servers(link_local_address(ppp), &message)))
     }
 
     /// See [`Client::prefix`].
-    pub fn prefix(&self) -> Option<Ipv6Net> {
+    pub(crate) fn prefix(&self) -> Option<Ipv6Net> {
         self.0.prefix()
     }
 
     /// Returns when [`Self::handle_timeout`] must be called next.
-    pub fn poll_timeout(&self) -> Duration {
+    pub(crate) fn poll_timeout(&self) -> Duration {
         self.0.poll_timeout()
     }
 }

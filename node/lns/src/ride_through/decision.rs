@@ -22,11 +22,11 @@ const HEARTBEAT_WAIT: Duration = Duration::from_secs(1);
 
 /// The maximum duration of ride-through. No Router Advertisements or DHCPv6 replies are sent meanwhile, but
 /// earlier ones stay valid at least this long.
-pub const DURATION_MAX: Duration = Duration::from_secs(2 * 3_600);
+pub(crate) const DURATION_MAX: Duration = Duration::from_secs(2 * 3_600);
 
 /// Ride-through ends after this long with only upstream traffic, which suggests that the core routers send
 /// downstream traffic to other nodes that still have a quorum.
-pub const UPSTREAM_ONLY_MAX: Duration = Duration::from_secs(30);
+pub(crate) const UPSTREAM_ONLY_MAX: Duration = Duration::from_secs(30);
 
 /// The inputs of the decision. Times are since boot.
 #[derive(Clone, Copy, Debug, Default)]

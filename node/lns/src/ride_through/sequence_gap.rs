@@ -34,7 +34,7 @@ const CANDIDATES_MAX: usize = 256;
 
 /// Watches the sequence numbers of one tunnel's peer.
 #[derive(Debug)]
-pub struct SequenceGapDetector {
+pub(crate) struct SequenceGapDetector {
     restored_at: Duration,
     in_order_at: Duration,
     /// The latest period in which a member may have been riding through, or `None` if ride-through is not
@@ -61,24 +61,24 @@ struct MessageAfterGap {
 
 impl SequenceGapDetector {
     /// Creates the detector for a tunnel that has just been restored from its row.
-    pub const fn new(now: Duration) -> Self {
+    pub(crate) const fn new(now: Duration) -> Self {
         Self { restored_at: now, in_order_at: now, gap_window: None, previous: None, candidates: Vec::new() }
     }
 
     /// Sets the latest period in which a member may have been riding through; `None` if no member can.
-    pub fn set_doubt(&mut self, gap_window: Option<Range<Duration>>) {
+    pub(crate) fn set_doubt(&mut self, gap_window: Option<Range<Duration>>) {
         self.gap_window = gap_window;
     }
 
     /// The earliest time at which messages may have been discarded; `None` unless the tunnel is in doubt.
-    pub fn in_doubt_since(&self) -> Option<Duration> {
+    pub(crate) fn in_doubt_since(&self) -> Option<Duration> {
         let gap_window = self.gap_window.as_ref()?;
         (self.in_order_at < gap_window.end.max(self.restored_at) + DOUBT_TIMEOUT)
             .then(|| self.in_order_at.max(gap_window.start))
     }
 
     /// Records that the expected message has arrived.
-    pub fn note_in_order(&mut self, now: Duration) {
+    pub(crate) fn note_in_order(&mut self, now: Duration) {
         (self.in_order_at, self.candidates) = (now, Vec::new());
     }
 
@@ -107,7 +107,7 @@ impl SequenceGapDetector {
     }
 
     /// An authentic message has arrived out of order. Returns whether to skip to it.
-    pub fn handle_input(&mut self, now: Duration, own: Progress, ns: u16, nr: u16) -> bool {
+    pub(crate) fn handle_input(&mut self, now: Duration, own: Progress, ns: u16, nr: u16) -> bool {
         let ahead = ns.wrapping_sub(own.received);
         if ahead >= 0x8000 {
             // The peer is retransmitting a message from before the gap, so it has had no acknowledgement for

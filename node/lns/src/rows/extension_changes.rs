@@ -68,7 +68,7 @@ impl ExtensionChanges {
     }
 
     /// A CoA-Request without an expiry date keeps the current one.
-    pub fn of_coa(expires_unix_s: Option<u64>, quota: EntryChange<Quota>) -> Self {
+    pub(crate) fn of_coa(expires_unix_s: Option<u64>, quota: EntryChange<Quota>) -> Self {
         Self { expiry: EntryChange::new(expiry(expires_unix_s), false), quota, ..Self::default() }
     }
 }

@@ -42,7 +42,7 @@ fn exclusive_prefixes(grant: &AuthorizedLogin) -> Vec<Prefix> {
 }
 
 /// Copies the grant from the row of the link's previous opening.
-pub fn copy_previous(ppp: &mut PppRow, before: &PppRow) {
+pub(crate) fn copy_previous(ppp: &mut PppRow, before: &PppRow) {
     ppp.addresses.clone_from(&before.addresses);
     ppp.link_prefix.clone_from(&before.link_prefix);
     ppp.delegated_prefix.clone_from(&before.delegated_prefix);

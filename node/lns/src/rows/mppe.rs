@@ -9,7 +9,8 @@ use holdfast_ppp::Direction;
 use holdfast_protocol::avp::DisconnectCause;
 
 use crate::subscriber_profile::SubscriberProfile;
-pub use key_desync::{KeyDesyncDetector, is_decryption_error};
+pub(crate) use key_desync::KeyDesyncDetector;
+pub use key_desync::is_decryption_error;
 
 /// The reason for rejecting a login that requires MPPE but would be switched.
 pub const REJECT_SWITCHED: &str =
@@ -50,7 +51,7 @@ pub fn store(ppp: &mut PppRow, checkpoint: &KeyCheckpoint) {
 }
 
 /// Returns the disconnect cause for the LAC if the peer refuses required encryption (RFC 3145 §3.1).
-pub fn refusal_cause() -> DisconnectCause {
+pub(crate) fn refusal_cause() -> DisconnectCause {
     const COMPULSORY_ENCRYPTION: u16 = 4;
     DisconnectCause {
         code: COMPULSORY_ENCRYPTION,

@@ -45,7 +45,7 @@ pub struct Source {
 }
 
 /// Returns the entry for `row`, without the sources of filters that it no longer has.
-pub fn to_entry_for(mut sources: Vec<Source>, row: &SessionRow) -> Option<ServiceSources> {
+pub(crate) fn to_entry_for(mut sources: Vec<Source>, row: &SessionRow) -> Option<ServiceSources> {
     let filters = &row.ppp.as_ref()?.service.as_ref()?.filters;
     sources.retain(|source| match &source.setting {
         Setting::Filter(name) => filters.iter().any(|with_suffix| with_suffix.starts_with(name)),

@@ -28,7 +28,7 @@ const TUNNEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const FRAMES_MAX: usize = 8;
 
 /// The number of a switching attempt, and the outbound call that it placed.
-pub type SwitchingAttempt = (u32, SessionIds);
+pub(crate) type SwitchingAttempt = (u32, SessionIds);
 
 /// Given two outbound calls for one session, returns the call of the older attempt, which is unused and must
 /// be cleared. Attempt numbers wrap around.

@@ -80,7 +80,7 @@ pub enum Command {
     /// The peer has acknowledged our StopCCN.
     Heard,
     /// Request a new generation (fencing token) from the table, which invalidates all pending proposals. Pass
-    /// the result to [`Tunnel::take_life`].
+    /// the result to [`Tunnel::take_generation`].
     TakeLife,
     /// The table refused a change of this session. Other sessions are unaffected.
     Refused(Box<RefusedSessionChange>),

@@ -7,7 +7,7 @@
 //!
 //! 1. The tunnel emits `TakeLife`. Until the table grants the generation, all changes are queued and none is
 //!    proposed.
-//! 2. `take_life` releases the output of the changes that the table has already accepted.
+//! 2. `take_generation` releases the output of the changes that the table has already accepted.
 //! 3. The other changes are proposed again without the refused session's part. Their output stays held.
 //! 4. The refused session restarts from its row, or its call is cleared.
 //!
@@ -60,11 +60,7 @@ impl Tunnel {
 
     /// Resumes under the new generation `generation`, given the table's current rows. No other actor may have
     /// changed the tunnel since this instance started.
-    pub fn take_life(&mut self, now: Now, generation: Life, row: &TunnelRow, sessions: &[Arc<SessionRow>]) {
-        self.take_generation(now, generation, row, sessions, |_| None);
-    }
-
-    /// Like [`Self::take_life`]. `rival` finds the session of another tunnel that has won an address of a pending row.
+    /// `rival` finds the session of another tunnel that has won an address of a pending row.
     pub fn take_generation(
         &mut self,
         now: Now,
@@ -303,7 +299,7 @@ mod tests {
         tunnel.handle_verdict(NOW, 4, Some(gap));
         let commands = drain(&mut tunnel);
         assert_matches!(commands[..], [Command::TakeLife], "once: {commands:?}");
-        tunnel.take_life(NOW, Life::new(5), &row(2), &[Arc::new(call(1))]);
+        tunnel.take_generation(NOW, Life::new(5), &row(2), &[Arc::new(call(1))], |_| None);
         let commands = drain(&mut tunnel);
         assert_eq!(proposed(&commands), [(5, 3, vec![]), (5, 4, vec![3])]);
         let cleared = |command: &Command| matches!(command, Command::Refused(it) if it.session == id(2) && it.row.is_none());
@@ -331,7 +327,7 @@ mod tests {
         let mut tunnel = with_calls(&[1, 2]);
         tunnel.handle_verdict(NOW, 2, refusal(1));
         drain(&mut tunnel);
-        tunnel.take_life(NOW, Life::new(5), &row(2), &[Arc::new(call(1))]);
+        tunnel.take_generation(NOW, Life::new(5), &row(2), &[Arc::new(call(1))], |_| None);
         let commands = drain(&mut tunnel);
         assert_eq!(proposed(&commands), [(5, 3, vec![2])]);
         assert!(!commands.iter().any(|command| matches!(command, Command::Refused(_))));
@@ -367,7 +363,7 @@ mod tests {
         assert_eq!(tunnel.extension(Some(id(1))), Some(mark));
 
         tunnel.handle_verdict(NOW, 3, refusal(1));
-        tunnel.take_life(NOW, Life::new(5), &row(2), &[Arc::new(call(1))]);
+        tunnel.take_generation(NOW, Life::new(5), &row(2), &[Arc::new(call(1))], |_| None);
         let repeated = drain(&mut tunnel).into_iter().find_map(|command| match command {
             Command::ProposeExtended(change, extensions) => Some((change.life, extensions)),
             _ => None,

@@ -23,14 +23,14 @@ const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The user and process at the other end of a control socket connection.
 #[derive(Clone, Copy, Debug)]
-pub struct OperatorIdentity {
+pub(crate) struct OperatorIdentity {
     uid: u32,
     process: Option<i32>,
 }
 
 impl OperatorIdentity {
     /// Reads the peer credentials of the socket from the kernel.
-    pub fn of(stream: &UnixStream) -> Option<Self> {
+    pub(super) fn of(stream: &UnixStream) -> Option<Self> {
         let peer = stream.peer_cred().ok()?;
         Some(Self { uid: peer.uid(), process: peer.pid() })
     }
@@ -50,7 +50,7 @@ impl OperatorIdentity {
 }
 
 /// Returns the operator's login name, or the user ID if a directory service is slow.
-pub async fn operator_name(operator: Option<OperatorIdentity>) -> String {
+pub(crate) async fn operator_name(operator: Option<OperatorIdentity>) -> String {
     let Some(operator) = operator else {
         return "unknown".to_owned();
     };
@@ -62,14 +62,14 @@ pub async fn operator_name(operator: Option<OperatorIdentity>) -> String {
 
 /// Collects the subscribers that one request reaches. It logs them when it is dropped, so also if the client
 /// disconnects early. The limits of a search and of a trace bound their number.
-pub struct AccessedSubscribers {
+pub(crate) struct AccessedSubscribers {
     operator: Option<OperatorIdentity>,
     names: BTreeSet<String>,
 }
 
 impl AccessedSubscribers {
     /// Returns `None` for the list of all sessions, which would flood the log.
-    pub fn of(
+    pub(super) fn of(
         operator: Option<OperatorIdentity>,
         request: &Request,
         backend: &impl ApiBackend,
@@ -85,7 +85,7 @@ impl AccessedSubscribers {
         Some(Self { operator, names })
     }
 
-    pub fn add(&mut self, reply: &Reply) {
+    pub(super) fn add(&mut self, reply: &Reply) {
         self.names.extend(reply.subscriber_names().into_iter().map(str::to_owned));
     }
 }
@@ -107,7 +107,7 @@ impl Drop for AccessedSubscribers {
 }
 
 /// Logs a request that concerns a subscriber or changes something.
-pub fn log_request(operator: Option<OperatorIdentity>, request: &Request) {
+pub(crate) fn log_request(operator: Option<OperatorIdentity>, request: &Request) {
     let (what, who) = match request {
         Request::Why { who, all: false } => {
             ("asked why a subscriber is offline or has problems", who.clone())

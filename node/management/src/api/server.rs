@@ -37,7 +37,7 @@ const LOG_TARGET: &str = "holdfast::api::server";
 /// Maximum number of concurrent connections. Further connections get an error and are closed.
 pub const MAX_CONNECTIONS: usize = 32;
 /// Maximum length of a request line, in bytes.
-pub const MAX_REQUEST: u64 = 16 * 1024;
+pub(crate) const MAX_REQUEST: u64 = 16 * 1024;
 /// Number of items fetched from the backend at a time.
 pub const ITEMS_PER_PAGE: usize = 512;
 /// A client that sends or reads nothing for this long is disconnected.

@@ -33,7 +33,7 @@ pub const VERSION: u32 = 1;
 
 /// A request with its protocol version, which the client sends as one JSON line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VersionedRequest {
+pub(crate) struct VersionedRequest {
     /// [`VERSION`] of the sender.
     pub version: u32,
     #[serde(flatten)]

@@ -3,7 +3,7 @@
 use holdfast_dataplane::ip::{ICMP, ICMPV6, IpHeaderView, TCP, UDP, upper_layer};
 
 /// Returns a summary such as `TCP 100.64.0.7:50123 > 192.0.2.9:443 SYN, 60 bytes`.
-pub fn describe_packet(packet: &[u8]) -> String {
+pub(crate) fn describe_packet(packet: &[u8]) -> String {
     let Ok(view) = IpHeaderView::parse(packet) else {
         return format!("malformed IP packet, {} bytes", packet.len());
     };

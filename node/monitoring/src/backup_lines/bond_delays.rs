@@ -27,10 +27,10 @@ const RECORDS_PER_MESSAGE: usize = 12_000;
 
 /// The round-trip times that the members have measured in this round.
 #[derive(Debug, Default)]
-pub struct BondDelays(Mutex<Vec<Record>>);
+pub(crate) struct BondDelays(Mutex<Vec<Record>>);
 
 impl BondDelays {
-    pub fn listen(node: &NodeHandles) -> Arc<Self> {
+    pub(super) fn listen(node: &NodeHandles) -> Arc<Self> {
         let delays = Arc::<Self>::default();
         if let Some(members) = &node.members {
             members.topics().listen(Topic::BondDelays, delays.clone());
@@ -39,7 +39,7 @@ impl BondDelays {
     }
 
     /// Sends this node's new round-trip times to all members.
-    pub fn report(&self, node: &NodeHandles, list: &WatchList) {
+    pub(super) fn report(&self, node: &NodeHandles, list: &WatchList) {
         let records = Vec::from_iter(list.lines.iter().filter_map(|((tunnel, session), line)| {
             let ([a, b], [c, d]) = (tunnel.get().to_be_bytes(), session.get().to_be_bytes());
             Some([a, b, c, d, line.take_round_trip_ms()?])
@@ -53,7 +53,7 @@ impl BondDelays {
     }
 
     /// Has this node's lines marked as needed.
-    pub fn end_round(&self, node: &NodeHandles, list: &mut WatchList) {
+    pub(crate) fn end_round(&self, node: &NodeHandles, list: &mut WatchList) {
         let records = std::mem::take(&mut *self.0.lock());
         for [a, b, c, d, round_trip_ms] in records {
             let ids =

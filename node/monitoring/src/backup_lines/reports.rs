@@ -17,7 +17,7 @@ const SETTLING_ROUNDS: u8 = 6;
 
 /// What one node has received in one round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
+pub(super) struct Report {
     /// The node has dropped packets without looking at their session.
     pub has_dropped: bool,
     pub heard: Vec<SessionIds>,
@@ -25,11 +25,11 @@ pub struct Report {
 
 /// Collects the other members' reports until the round ends.
 #[derive(Debug, Default)]
-pub struct Inbox(Mutex<BTreeMap<NodeId, Report>>);
+pub(super) struct Inbox(Mutex<BTreeMap<NodeId, Report>>);
 
 /// Notices the faults of nodes that can make a working line look silent.
 #[derive(Debug, Default)]
-pub struct ClusterWatch {
+pub(crate) struct ClusterWatch {
     /// The members that are alive, each with the rounds since its last report.
     missed: BTreeMap<NodeId, u8>,
     uncertain_rounds: u8,
@@ -37,7 +37,7 @@ pub struct ClusterWatch {
 
 impl Report {
     /// Returns at least one message: a byte of flags, and then a tunnel ID and a session ID for each line.
-    pub fn encode(&self) -> impl Iterator<Item = Vec<u8>> {
+    pub(super) fn encode(&self) -> impl Iterator<Item = Vec<u8>> {
         let parts = self.heard.chunks(LINES_PER_MESSAGE).chain(self.heard.is_empty().then_some(&[][..]));
         parts.map(|lines| {
             let ids = lines.iter().flat_map(|(tunnel, session)| [tunnel.get(), session.get()]);
@@ -47,7 +47,7 @@ impl Report {
 }
 
 impl Inbox {
-    pub fn take(&self) -> BTreeMap<NodeId, Report> {
+    pub(super) fn take(&self) -> BTreeMap<NodeId, Report> {
         std::mem::take(&mut self.0.lock())
     }
 }
@@ -73,7 +73,11 @@ impl ClusterWatch {
     /// Ends a round. `sick` has each member that is alive and serves subscribers, and says whether it stalls.
     ///
     /// A dead member matters only at first. Otherwise no line could switch until that member is repaired.
-    pub fn is_uncertain(&mut self, sick: BTreeMap<NodeId, bool>, reports: &BTreeMap<NodeId, Report>) -> bool {
+    pub(crate) fn is_uncertain(
+        &mut self,
+        sick: BTreeMap<NodeId, bool>,
+        reports: &BTreeMap<NodeId, Report>,
+    ) -> bool {
         let missed = |node: &NodeId| match reports.contains_key(node) {
             true => (*node, 0),
             false => (*node, self.missed.get(node).map_or(1, |rounds| rounds.saturating_add(1))),

@@ -17,7 +17,7 @@ const LOG_TARGET: &str = "holdfast::backup_lines";
 const SINGLE_EVENTS_MAX: usize = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SwitchCause {
+pub(crate) enum SwitchCause {
     Silent,
     Ended,
     Recovered,
@@ -25,7 +25,7 @@ pub enum SwitchCause {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Switch {
+pub(crate) struct Switch {
     pub from: SessionIds,
     pub to: SessionIds,
     pub cause: SwitchCause,
@@ -47,7 +47,7 @@ impl SwitchCause {
     }
 }
 
-pub fn record(node: &RuntimeHandles, timeline: &Timeline, switches: Vec<Switch>) {
+pub(super) fn record(node: &RuntimeHandles, timeline: &Timeline, switches: Vec<Switch>) {
     node.metrics.add(Counter::LineSwitches, switches.len() as u64);
     let mut by_cause = BTreeMap::<_, Vec<_>>::new();
     switches.into_iter().for_each(|switch| by_cause.entry(switch.cause).or_default().push(switch));

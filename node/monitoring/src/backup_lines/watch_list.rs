@@ -20,7 +20,7 @@ const NEW_SESSION_AGE: Duration = Duration::from_secs(15);
 /// The longest time from a packet's arrival at another member to the end of the round that reports it here.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
 
-pub struct WatchedLine {
+pub(crate) struct WatchedLine {
     pub detector: SilenceDetector,
     /// The part of an observation that comes from the session table.
     pub stored: Observation,
@@ -33,7 +33,7 @@ pub struct WatchedLine {
 }
 
 #[derive(Default)]
-pub struct WatchList {
+pub(crate) struct WatchList {
     pub lines: BTreeMap<SessionIds, WatchedLine>,
     /// The line that gets the downloads of each shared network.
     active: BTreeMap<Network, SessionIds>,
@@ -44,14 +44,14 @@ pub struct WatchList {
 
 impl WatchedLine {
     /// Whether a packet has arrived at this node since the last call.
-    pub fn take_received(&mut self) -> bool {
+    pub(crate) fn take_received(&mut self) -> bool {
         let last = self.session.last_received();
         std::mem::replace(&mut self.last_received, last) != last
     }
 
     /// Lets the owner's keepalive know of packets at another member. A CPE that rate-limits its replies could
     /// otherwise spend them all on the checks, and be disconnected.
-    pub fn inform_keepalive(&mut self, now: Duration) {
+    pub(crate) fn inform_keepalive(&mut self, now: Duration) {
         let at_ms = now.saturating_sub(REPORT_AGE_MAX).as_millis() as u64;
         let at = Some(Duration::from_millis(at_ms));
         if self.session.last_received() < at {
@@ -61,11 +61,11 @@ impl WatchedLine {
     }
 
     /// The round-trip time that this node has measured since the last call, if the line is bonded.
-    pub fn take_round_trip_ms(&self) -> Option<u8> {
+    pub(crate) fn take_round_trip_ms(&self) -> Option<u8> {
         self.is_bonded.then(|| self.session.meter.take_round_trip_ms()).flatten()
     }
 
-    pub fn is_probed(&self) -> bool {
+    pub(super) fn is_probed(&self) -> bool {
         self.tunnel.plan().interval_s == 1
     }
 
@@ -100,7 +100,7 @@ impl WatchedLine {
 
 impl WatchList {
     /// Follows the session table, and returns the moves of traffic since the last call.
-    pub async fn refresh(&mut self, node: &RuntimeHandles) -> Vec<Switch> {
+    pub(super) async fn refresh(&mut self, node: &RuntimeHandles) -> Vec<Switch> {
         let has_started = std::mem::replace(&mut self.has_started, true);
         if node.directory.customer_lines().revision() == self.revision {
             return Vec::new();

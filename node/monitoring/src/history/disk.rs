@@ -19,7 +19,8 @@ use prost::bytes::Bytes;
 
 use super::CallRecord;
 
-pub use retention::{PRUNE_INTERVAL, Retention};
+pub(crate) use retention::PRUNE_INTERVAL;
+pub(super) use retention::Retention;
 
 const LOG_TARGET: &str = "holdfast::history::keeper";
 
@@ -116,7 +117,7 @@ impl HistoryFiles {
 }
 
 /// Reads all intact records, the newest first.
-pub fn newest_first(dir: &Path, mut take: impl FnMut(&CallRecord)) -> io::Result<()> {
+pub(crate) fn newest_first(dir: &Path, mut take: impl FnMut(&CallRecord)) -> io::Result<()> {
     // There may be millions of records, so reuse one allocation and decode directly from the file's buffer.
     let mut record = CallRecord::default();
     for (number, _) in files(dir)?.into_iter().rev() {
@@ -206,7 +207,7 @@ pub(super) fn body(frame: &[u8]) -> Option<&[u8]> {
 }
 
 /// Deletes the whole history directory.
-pub fn clear(dir: &Path) -> io::Result<()> {
+pub(super) fn clear(dir: &Path) -> io::Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),

@@ -21,13 +21,13 @@ use super::disk::{self, FILE_MAGIC, RECORD_HEADER_BYTES};
 
 /// The memory limit for search terms, which take about 12 % of the size of the files. Above the limit, the
 /// oldest files have no terms, and every search reads them.
-pub const TERMS_BYTES_MAX: usize = 128 << 20;
+pub(crate) const TERMS_BYTES_MAX: usize = 128 << 20;
 /// The target size of a block. A block ends with the record that reaches this size.
 const BLOCK_BYTES: u64 = 32 * 1024;
 
 /// Consecutive records of one file.
 #[derive(Debug)]
-pub struct IndexedRecordBlock {
+pub(crate) struct IndexedRecordBlock {
     /// The lowest and the highest [`CallRecord::over_ms`]. Records are not always in the order of their times.
     pub oldest_ms: u64,
     pub newest_ms: u64,
@@ -39,7 +39,7 @@ pub struct IndexedRecordBlock {
 
 /// The block index of all history files.
 #[derive(Debug)]
-pub struct HistoryBlockIndex {
+pub(crate) struct HistoryBlockIndex {
     dir: PathBuf,
     files: BTreeMap<u64, IndexedFile>,
     terms_bytes_max: usize,
@@ -58,23 +58,23 @@ struct IndexedFile {
 }
 
 impl HistoryBlockIndex {
-    pub fn new(dir: PathBuf) -> Self {
+    pub(super) fn new(dir: PathBuf) -> Self {
         Self { dir, files: BTreeMap::new(), terms_bytes_max: TERMS_BYTES_MAX }
     }
 
-    pub fn directory(&self) -> &Path {
+    pub(super) fn directory(&self) -> &Path {
         &self.dir
     }
 
     /// Returns the memory that the search terms use, and whether any block has no terms because of the limit.
-    pub fn usage(&self) -> (usize, bool) {
+    pub(super) fn usage(&self) -> (usize, bool) {
         let sizes = self.files.values().flat_map(|file| &file.blocks).map(|block| block.terms.bytes());
         (sizes.clone().sum(), sizes.clone().any(|bytes| bytes == 0))
     }
 
     /// Passes records to `take`, newest first, until it returns `Break`. Reads only the blocks that
     /// `is_wanted` selects, and decodes only the records that pass the prefilter `prefilter`.
-    pub fn read(
+    pub(super) fn read(
         &mut self,
         mut is_wanted: impl FnMut(&IndexedRecordBlock) -> bool,
         mut prefilter: RecordPrefilter,

@@ -14,7 +14,7 @@ const LINES_PER_SECOND: usize = 1_000;
 const LOG_TARGET: &str = "holdfast::table::online";
 
 /// Logs the end of a call. Only the node that served the call does this.
-pub fn log_call_end((tunnel, session): SessionIds, record: &CallRecord) {
+pub(crate) fn log_call_end((tunnel, session): SessionIds, record: &CallRecord) {
     static THROTTLE: Throttle = Throttle::allowing(LINES_PER_SECOND);
     let Some(suppressed) = THROTTLE.admit(|| None) else {
         return;

@@ -23,4 +23,4 @@ mod stored;
 mod text;
 
 pub use known_lacs::GoneLac;
-pub use monitor::OutageMonitor;
+pub(crate) use monitor::OutageMonitor;

@@ -125,7 +125,7 @@ impl CallRecord {
     }
 
     /// Sets the traffic totals.
-    pub fn having_moved(self, totals: TrafficTotals) -> Self {
+    pub(crate) fn having_moved(self, totals: TrafficTotals) -> Self {
         Self { rx_octets: totals.rx_octets, tx_octets: totals.tx_octets, ..self }
     }
 
@@ -158,7 +158,7 @@ impl CallRecord {
     }
 
     /// Returns whether this record describes a LAC whose tunnel was rejected.
-    pub fn is_lac_turned_away(&self) -> bool {
+    pub(crate) fn is_lac_turned_away(&self) -> bool {
         matches!(self.why(), Why::LacUnknown | Why::LacSecret)
             || (self.session.is_empty() && self.detail.starts_with(holdfast_lns::reason::TUNNEL_SETUP_FAILED))
     }

@@ -23,7 +23,7 @@ const LACS_MAX: usize = 4_096;
 
 /// Hashes of the refusals that were recorded in this period.
 #[derive(Debug, Default)]
-pub struct RecentRefusals {
+pub(crate) struct RecentRefusals {
     since_ms: u64,
     detailed: HashSet<u64>,
     lacs: HashSet<u64>,
@@ -31,7 +31,7 @@ pub struct RecentRefusals {
 
 impl RecentRefusals {
     /// Whether the refusal is to be recorded.
-    pub fn is_new(&mut self, now_ms: u64, record: &CallRecord) -> bool {
+    pub(super) fn is_new(&mut self, now_ms: u64, record: &CallRecord) -> bool {
         if now_ms.abs_diff(self.since_ms) >= PERIOD_MS {
             *self = Self { since_ms: now_ms, ..Self::default() };
         }
@@ -52,7 +52,7 @@ impl RecentRefusals {
 
 /// Stores the reason for the refusal in the status of each pseudowire that waits for a call from the refused
 /// peer.
-pub fn explain_pseudowires(config: &Config, index: &PseudowireIndex, record: &CallRecord) {
+pub(crate) fn explain_pseudowires(config: &Config, index: &PseudowireIndex, record: &CallRecord) {
     let name = record.user.strip_prefix(ethernet::PREFIX.as_bytes());
     let Some(peer) = record.lac_address().filter(|_| name.is_some() || record.is_lac_turned_away()) else {
         return;

@@ -128,7 +128,7 @@ impl HistoryReader {
 
 /// Returns a predicate for the calls of a user: those with the user's name, and those without a name from the
 /// user's access lines.
-pub fn of_user(dir: &Path, user: &[u8]) -> io::Result<impl Fn(&CallRecord) -> bool + use<>> {
+pub(super) fn of_user(dir: &Path, user: &[u8]) -> io::Result<impl Fn(&CallRecord) -> bool + use<>> {
     let user = user.to_vec();
     let (mut numbers, mut lines) = (BTreeSet::new(), BTreeSet::new());
     disk::newest_first(dir, |record| {

@@ -401,7 +401,7 @@ pub fn expire(config: &Config) {
 
 /// Makes the writer delete expired records: periodically, even if no calls end, and as soon as a reload
 /// changes the limits. Never returns, so spawn it as a task.
-pub async fn prune_periodically(common: RuntimeHandles) {
+pub(crate) async fn prune_periodically(common: RuntimeHandles) {
     let mut last: Option<(Duration, Retention)> = None;
     loop {
         let (now, limits) = (clock::unix(), limits(&common.config.load()));

@@ -21,7 +21,7 @@ const BACKLOG: u32 = 4096;
 /// The time limit for the TLS handshake, and for waiting for a request's headers.
 pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of a request line and its headers.
-pub const HEAD_BYTES_MAX: usize = 16 * 1024;
+pub(crate) const HEAD_BYTES_MAX: usize = 16 * 1024;
 
 /// A connection for health checks or metrics is closed after this time, even if it is active. Clients reconnect.
 pub(super) const CONNECTION_LIFETIME_MAX: Duration = Duration::from_secs(3600);

@@ -83,7 +83,7 @@ impl MeasurementBin {
         self.lost > 0 && self.lost.saturating_mul(110) >= self.probes
     }
 
-    pub fn round_trip_mean_us(&self) -> Option<u64> {
+    pub(crate) fn round_trip_mean_us(&self) -> Option<u64> {
         self.round_trip_sum_us.checked_div(self.replies)
     }
 
@@ -205,7 +205,7 @@ pub(super) mod tests {
     }
 
     /// Returns a full 100-second bin with this loss in percent and this round-trip time.
-    pub fn bin(lost: u64, milliseconds: u64) -> MeasurementBin {
+    pub(crate) fn bin(lost: u64, milliseconds: u64) -> MeasurementBin {
         let us = milliseconds * 1_000;
         MeasurementBin {
             seconds: 100,

@@ -11,13 +11,13 @@ const SMOOTHING: f64 = 0.25;
 const HEADROOM: f64 = 0.8;
 /// The most probes per second in the whole cluster after a member has stalled. That member lacks CPU time, and
 /// the others need theirs to take over its tunnels.
-pub const PROBE_RATE_AFTER_STALL: u64 = 10_000;
+pub(crate) const PROBE_RATE_AFTER_STALL: u64 = 10_000;
 /// How long that limit lasts. If probing caused the stalls, an early end would move the tunnels back and forth.
 const STALL_BACKOFF: Duration = Duration::from_secs(300);
 
 /// Tracks the CPU time of probing, and derives the slowdown factor.
 #[derive(Debug)]
-pub struct CpuBudget {
+pub(crate) struct CpuBudget {
     /// The cores that probing would use without a slowdown.
     demand: f64,
     slowdown: u16,
@@ -33,7 +33,7 @@ impl Default for CpuBudget {
 
 impl CpuBudget {
     /// Takes the time that probing has `used` during `elapsed`, and returns the factor for all intervals.
-    pub fn update(&mut self, used: Duration, elapsed: Duration, percent: u32) -> u16 {
+    pub(super) fn update(&mut self, used: Duration, elapsed: Duration, percent: u32) -> u16 {
         let cores = used.as_secs_f64() / elapsed.as_secs_f64().max(f64::EPSILON);
         self.demand += (cores * f64::from(self.slowdown) - self.demand) * SMOOTHING;
         let needed = |share: f64| (self.demand * 100.0 / (f64::from(percent) * share)).ceil() as u16;
@@ -48,25 +48,25 @@ impl CpuBudget {
     }
 
     /// Records that a member stalls. `probe_rate` is the cluster's probes per second without a slowdown.
-    pub fn note_stall(&mut self, probe_rate: u64) {
+    pub(super) fn note_stall(&mut self, probe_rate: u64) {
         let factor = probe_rate.div_ceil(PROBE_RATE_AFTER_STALL).min(SLOWDOWN_MAX.into());
         self.stall_backoff = Some((factor as u16, STALL_BACKOFF));
     }
 
     /// Whether a stall, and not the budget, determines the slowdown.
-    pub fn is_backing_off(&self) -> bool {
+    pub(crate) fn is_backing_off(&self) -> bool {
         self.stall_backoff.is_some_and(|(factor, _)| factor == self.slowdown)
     }
 
     /// The current use, in percent of a core.
-    pub fn percent(&self) -> u64 {
+    pub(super) fn percent(&self) -> u64 {
         (self.demand * 100.0 / f64::from(self.slowdown)).round() as u64
     }
 }
 
 /// Returns the probes per second for `sessions` lines. `exceptions` has the sessions and the interval of each LAC
 /// that does not use the `default` interval. An interval of zero disables probing.
-pub fn probe_rate(
+pub(crate) fn probe_rate(
     mut sessions: usize,
     default: Duration,
     exceptions: impl IntoIterator<Item = (usize, Duration)>,

@@ -22,7 +22,7 @@ const LOSS_COUNTING_VALIDITY: Duration = Duration::from_secs(3);
 
 /// Holds the cluster's state from the previous second, in order to detect changes.
 #[derive(Debug, Default)]
-pub struct FaultMonitor {
+pub(crate) struct FaultMonitor {
     tunnels: BTreeMap<TunnelId, ProbeLossClassifier>,
     /// The conditions that determine how this node announces its routes.
     state: Option<[bool; 5]>,
@@ -33,7 +33,7 @@ pub struct FaultMonitor {
 }
 
 impl FaultMonitor {
-    pub fn update(
+    pub(super) fn update(
         &mut self,
         quality: &LineQualityHandle,
         now: Duration,

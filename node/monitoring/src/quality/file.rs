@@ -34,7 +34,7 @@ const TRAILER: u64 = 8;
 const UNSYNCED_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Writes a new file.
-pub struct SeriesFileWriter {
+pub(crate) struct SeriesFileWriter {
     file: File,
     index: Vec<u8>,
     page: Vec<u8>,
@@ -44,7 +44,7 @@ pub struct SeriesFileWriter {
 }
 
 impl SeriesFileWriter {
-    pub fn create(path: &Path) -> io::Result<Self> {
+    pub(super) fn create(path: &Path) -> io::Result<Self> {
         let mut file = File::create(path)?;
         file.write_all(FILE_MAGIC)?;
         Ok(Self {
@@ -58,7 +58,7 @@ impl SeriesFileWriter {
     }
 
     /// Appends a record. Keys must be added in ascending order.
-    pub fn add(&mut self, key: SeriesKey, series: &[u8]) -> io::Result<()> {
+    pub(super) fn add(&mut self, key: SeriesKey, series: &[u8]) -> io::Result<()> {
         let is_same_user = self.last.siblings().contains(&key);
         if self.page.len() >= if is_same_user { PAGE_BYTES_LARGE } else { PAGE_BYTES } {
             self.finish_page()?;
@@ -76,7 +76,7 @@ impl SeriesFileWriter {
     }
 
     /// Writes the index, syncs the file, and returns its size.
-    pub fn finish(mut self) -> io::Result<u64> {
+    pub(super) fn finish(mut self) -> io::Result<u64> {
         self.finish_page()?;
         let (pages, crc) = ((self.index.len() / INDEX_ENTRY) as u32, crc32c::crc32c(&self.index));
         self.index.extend([pages, crc].into_iter().flat_map(u32::to_le_bytes));
@@ -101,7 +101,7 @@ impl SeriesFileWriter {
 }
 
 /// An open file.
-pub struct SeriesFileReader {
+pub(crate) struct SeriesFileReader {
     file: File,
     /// The lowest key and the offset of each page.
     index: Vec<(SeriesKey, u64)>,
@@ -110,7 +110,7 @@ pub struct SeriesFileReader {
 }
 
 impl SeriesFileReader {
-    pub fn open(path: &Path) -> io::Result<Self> {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
         Self::from_file(File::open(path)?)
     }
 
@@ -135,7 +135,7 @@ impl SeriesFileReader {
     }
 
     /// Calls `take` with each record in a range, until it breaks.
-    pub fn scan(
+    pub(super) fn scan(
         &self,
         keys: &RangeInclusive<SeriesKey>,
         mut take: impl FnMut(SeriesKey, &[u8]) -> ControlFlow<()>,
@@ -151,7 +151,11 @@ impl SeriesFileReader {
     }
 
     /// Calls `take` with the record of each key. Reads at most one page per key.
-    pub fn pick(&self, keys: &BTreeSet<SeriesKey>, mut take: impl FnMut(SeriesKey, &[u8])) -> io::Result<()> {
+    pub(super) fn pick(
+        &self,
+        keys: &BTreeSet<SeriesKey>,
+        mut take: impl FnMut(SeriesKey, &[u8]),
+    ) -> io::Result<()> {
         let mut by_page = BTreeMap::<usize, Vec<SeriesKey>>::new();
         for &key in keys {
             self.pages(&(key..=key)).for_each(|number| by_page.entry(number).or_default().push(key));
@@ -165,7 +169,7 @@ impl SeriesFileReader {
     }
 
     /// All records. A page that cannot be read gives one error.
-    pub fn into_records(self) -> impl Iterator<Item = io::Result<(SeriesKey, Vec<u8>)>> {
+    pub(crate) fn into_records(self) -> impl Iterator<Item = io::Result<(SeriesKey, Vec<u8>)>> {
         (0..self.index.len()).flat_map(move |number| match self.page(number) {
             Ok(page) => records(&page).map(|(key, series)| Ok((key, series.to_vec()))).collect(),
             Err(error) => vec![Err(error)],
@@ -197,7 +201,7 @@ impl SeriesFileReader {
 }
 
 /// Overwrites the records in a range, and any damaged page that may have held one.
-pub fn erase(path: &Path, keys: &RangeInclusive<SeriesKey>) -> io::Result<()> {
+pub(super) fn erase(path: &Path, keys: &RangeInclusive<SeriesKey>) -> io::Result<()> {
     let reader = SeriesFileReader::from_file(OpenOptions::new().read(true).write(true).open(path)?)?;
     let mut has_changed = false;
     for number in reader.pages(keys) {
@@ -214,14 +218,14 @@ pub fn erase(path: &Path, keys: &RangeInclusive<SeriesKey>) -> io::Result<()> {
 }
 
 /// Appends a record.
-pub fn put_record(out: &mut Vec<u8>, key: SeriesKey, series: &[u8]) {
+pub(crate) fn put_record(out: &mut Vec<u8>, key: SeriesKey, series: &[u8]) {
     out.extend(key.0.to_le_bytes());
     encode_varint(series.len() as u64, out);
     out.extend(series);
 }
 
 /// Iterates over the records that [`put_record`] has written.
-pub fn records(mut bytes: &[u8]) -> impl Iterator<Item = (SeriesKey, &[u8])> {
+pub(super) fn records(mut bytes: &[u8]) -> impl Iterator<Item = (SeriesKey, &[u8])> {
     std::iter::from_fn(move || {
         let key = bytes.split_off(..size_of::<SeriesKey>())?.try_into().ok()?;
         let length = usize::try_from(decode_varint(&mut bytes).ok()?).ok()?;
@@ -230,7 +234,7 @@ pub fn records(mut bytes: &[u8]) -> impl Iterator<Item = (SeriesKey, &[u8])> {
 }
 
 /// The error for a file that is damaged, or has the format of a later release.
-pub fn damaged() -> io::Error {
+pub(super) fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "the file is damaged")
 }
 

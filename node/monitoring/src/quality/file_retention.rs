@@ -17,7 +17,7 @@ const HOUR_S: u64 = BinWidth::Hour.seconds();
 
 /// Identifies the measurements of one node in one hour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct NodeAndHour {
+pub(crate) struct NodeAndHour {
     /// The start of the hour, in seconds since 1970.
     pub hour: u64,
     pub origin: NodeId,
@@ -25,7 +25,7 @@ pub struct NodeAndHour {
 
 /// The name of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FileName {
+pub(crate) struct FileName {
     pub slice: NodeAndHour,
     pub serial: u64,
     /// The bin width of a merged file, or `None` for a part.
@@ -33,7 +33,7 @@ pub struct FileName {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CatalogEntry {
+pub(crate) struct CatalogEntry {
     pub bytes: u64,
     /// No other member has a copy yet.
     pub is_local: bool,
@@ -41,14 +41,14 @@ pub struct CatalogEntry {
 
 /// How long bins are kept, in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retention {
+pub(super) struct Retention {
     pub fine_s: u64,
     pub hourly_s: u64,
 }
 
 /// The measurement files on this node.
 #[derive(Debug, Default)]
-pub struct MeasurementFileCatalog(pub BTreeMap<FileName, CatalogEntry>);
+pub(crate) struct MeasurementFileCatalog(pub BTreeMap<FileName, CatalogEntry>);
 
 impl fmt::Display for FileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -62,7 +62,7 @@ impl fmt::Display for FileName {
 }
 
 impl FileName {
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let (numbers, kind) = text.split_once('.')?;
         let mut numbers = numbers.split('-').map(|number| number.parse().ok());
         let name = Self {
@@ -79,19 +79,19 @@ impl FileName {
 }
 
 impl NodeAndHour {
-    pub fn end(self) -> u64 {
+    pub(super) fn end(self) -> u64 {
         self.hour.saturating_add(HOUR_S)
     }
 }
 
 impl Retention {
-    pub fn of(config: &holdfast_config::QualityConfig) -> Self {
+    pub(super) fn of(config: &holdfast_config::QualityConfig) -> Self {
         Self { fine_s: u64::from(config.hours) * HOUR_S, hourly_s: u64::from(config.days) * 24 * HOUR_S }
     }
 
     /// Returns the retention time for a bin width. A part (`None`) has the longer time, because it is merged
     /// into both widths.
-    pub fn seconds(self, width: Option<BinWidth>) -> u64 {
+    pub(super) fn seconds(self, width: Option<BinWidth>) -> u64 {
         match width {
             Some(BinWidth::Fine) => self.fine_s,
             Some(BinWidth::Hour) => self.hourly_s,
@@ -99,23 +99,23 @@ impl Retention {
         }
     }
 
-    pub fn keeps(self, slice: NodeAndHour, width: BinWidth, now_s: u64) -> bool {
+    pub(super) fn keeps(self, slice: NodeAndHour, width: BinWidth, now_s: u64) -> bool {
         let kept = self.seconds(Some(width));
         kept > 0 && now_s < slice.end().saturating_add(kept)
     }
 }
 
 impl MeasurementFileCatalog {
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.0.values().map(|entry| entry.bytes).sum()
     }
 
-    pub fn slices(&self) -> BTreeSet<NodeAndHour> {
+    pub(super) fn slices(&self) -> BTreeSet<NodeAndHour> {
         self.0.keys().map(|name| name.slice).collect()
     }
 
     /// Returns the files that together contain each bin of `slice` exactly once.
-    pub fn sources(&self, slice: NodeAndHour, width: BinWidth) -> Vec<FileName> {
+    pub(super) fn sources(&self, slice: NodeAndHour, width: BinWidth) -> Vec<FileName> {
         let merged = self.files(slice).rfind(|name| name.merged == Some(width));
         let is_later = |name: &FileName| {
             name.merged.is_none() && merged.is_none_or(|merged| name.serial > merged.serial)
@@ -125,7 +125,7 @@ impl MeasurementFileCatalog {
 
     /// Returns the next node, hour and bin width whose parts need merging. Only hours that ended before
     /// `ended_before` are considered.
-    pub fn next_merge(
+    pub(crate) fn next_merge(
         &self,
         retention: Retention,
         now_s: u64,
@@ -138,7 +138,7 @@ impl MeasurementFileCatalog {
     }
 
     /// The files that have expired or have been merged.
-    pub fn obsolete(&self, retention: Retention, now_s: u64) -> Vec<FileName> {
+    pub(super) fn obsolete(&self, retention: Retention, now_s: u64) -> Vec<FileName> {
         let is_needed = |name| {
             [BinWidth::Fine, BinWidth::Hour]
                 .into_iter()
@@ -149,7 +149,7 @@ impl MeasurementFileCatalog {
 
     /// Selects files to delete in order to free `bytes`. Files that have used the largest fraction of their
     /// retention time go first, so that both resolutions shrink equally.
-    pub fn victims(&self, mut bytes: u64, retention: Retention, now_s: u64) -> Vec<FileName> {
+    pub(super) fn victims(&self, mut bytes: u64, retention: Retention, now_s: u64) -> Vec<FileName> {
         let used = |name: &FileName| {
             now_s.saturating_sub(name.slice.end()) as f64 / retention.seconds(name.merged).max(1) as f64
         };

@@ -27,7 +27,7 @@ const PROBER_CHANGE_MAX: Duration = Duration::from_millis(5_500);
 
 /// Why another member may fail to forward probe replies to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberFault {
+pub(crate) enum MemberFault {
     /// The member's process has exited, so the routers send it no more tunnels.
     Down,
     /// The member is unreachable, stalls or drops packets. The routers may still use it.
@@ -36,7 +36,7 @@ pub enum MemberFault {
 
 /// This node's view of the cluster's faults in one second.
 #[derive(Debug, Default)]
-pub struct ClusterFaults {
+pub(crate) struct ClusterFaults {
     pub faults: BTreeMap<NodeId, MemberFault>,
     /// This node has no route to the LACs, or the BGP announcement of this node or of an unreachable member
     /// is changing.
@@ -47,21 +47,26 @@ pub struct ClusterFaults {
 
 /// Tracks for one tunnel whether unanswered probes can be counted as loss.
 #[derive(Debug, Default)]
-pub struct ProbeLossClassifier {
+pub(crate) struct ProbeLossClassifier {
     /// The members that last received the tunnel's packets.
     receivers: BTreeSet<NodeId>,
     uncertain_until: Duration,
 }
 
 /// Returns whether this node still receives a tunnel, given the time of its last packet.
-pub fn is_receiving(now: Duration, last_received: Option<Duration>) -> bool {
+pub(crate) fn is_receiving(now: Duration, last_received: Option<Duration>) -> bool {
     last_received.is_some_and(|at| now < at + TUNNEL_IDLE_TIMEOUT)
 }
 
 impl ProbeLossClassifier {
     /// Updates the state with the members that now receive the tunnel's packets. Returns whether unanswered
     /// probes are counted as loss.
-    pub fn update(&mut self, now: Duration, view: &ClusterFaults, receivers: BTreeSet<NodeId>) -> bool {
+    pub(super) fn update(
+        &mut self,
+        now: Duration,
+        view: &ClusterFaults,
+        receivers: BTreeSet<NodeId>,
+    ) -> bool {
         let is_any_unreliable = view.faults.values().any(|fault| *fault == MemberFault::Unreliable);
         let is_known = !self.receivers.is_empty();
         let has_faulty_receiver = receivers.union(&self.receivers).any(|node| view.faults.contains_key(node));

@@ -10,7 +10,7 @@ struct QualityMessageEnvelope {
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
-pub enum Message {
+pub(super) enum Message {
     /// The tunnels that the sender receives packets from and probes; see [`super::prober_election`]. Sent
     /// every second, which also shows that the sender's release supports probing.
     #[prost(bytes, tag = "1")]
@@ -30,7 +30,7 @@ pub enum Message {
 
 /// A request for the series in a range of keys.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct SeriesQuery {
+pub(crate) struct SeriesQuery {
     #[prost(fixed64, tag = "1")]
     pub number: u64,
     /// The first and last key of the range: 16 bytes each, little-endian.
@@ -56,7 +56,7 @@ pub struct SeriesQuery {
 /// One chunk of the reply to a query. The concatenated chunks are records in the file format, each with the
 /// measuring node's ID before its series.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct SeriesReply {
+pub(crate) struct SeriesReply {
     #[prost(fixed64, tag = "1")]
     pub number: u64,
     #[prost(uint64, tag = "2")]
@@ -69,7 +69,7 @@ pub struct SeriesReply {
 
 /// A chunk of a file that is replicated to the receiver.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct FileChunk {
+pub(crate) struct FileChunk {
     #[prost(string, tag = "1")]
     pub name: String,
     #[prost(uint64, tag = "2")]
@@ -82,7 +82,7 @@ pub struct FileChunk {
 
 /// The acknowledgement of a [`FileChunk`].
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct FileChunkAck {
+pub(crate) struct FileChunkAck {
     #[prost(string, tag = "1")]
     pub name: String,
     /// The bytes of the file that have been written. `None` if the receiver refuses the file.
@@ -92,16 +92,16 @@ pub struct FileChunkAck {
 
 /// The size of a chunk. It fits into one frame, and delays a Raft message on the same connection by 0.5 ms at
 /// 1 Gbit/s.
-pub const CHUNK_BYTES: usize = 60_000;
+pub(super) const CHUNK_BYTES: usize = 60_000;
 
 impl Message {
-    pub fn to_bytes(&self) -> Vec<u8> {
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.encode(&mut bytes);
         bytes
     }
 
-    pub fn parse(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
         QualityMessageEnvelope::decode(bytes).ok()?.message
     }
 }

@@ -13,10 +13,10 @@ const INLINE_BYTES: usize = 32;
 
 /// A bin whose fields are encoded as varints. The default is an empty bin.
 #[derive(Clone, Debug, Default)]
-pub struct PackedBin(SmallVec<u8, INLINE_BYTES>);
+pub(crate) struct PackedBin(SmallVec<u8, INLINE_BYTES>);
 
 impl PackedBin {
-    pub fn of(bin: MeasurementBin) -> Self {
+    pub(super) fn of(bin: MeasurementBin) -> Self {
         let fields: [u64; FIELDS] = [
             bin.seconds,
             bin.foreign_seconds,
@@ -41,7 +41,7 @@ impl PackedBin {
         Self(SmallVec::from(&bytes[..length]))
     }
 
-    pub fn bin(&self) -> MeasurementBin {
+    pub(super) fn bin(&self) -> MeasurementBin {
         if self.0.is_empty() {
             return MeasurementBin::default();
         }

@@ -38,14 +38,14 @@ const REDIAL_SAMPLE_PERIOD_S: u64 = 30;
 /// Why probing is paused. It waits until all live members support it, because an older release would relay
 /// every probe reply that it receives to the session's actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProbingPauseReason {
+pub(crate) enum ProbingPauseReason {
     Starting,
     OlderMember(NodeId),
 }
 
 /// The state of probing, for `holdfast status`.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ProbingStatus {
+pub(crate) struct ProbingStatus {
     pub pause: Option<ProbingPauseReason>,
     pub slowdown: u16,
     /// Whether the cause of the slowdown is a member that has stalled.
@@ -54,7 +54,7 @@ pub struct ProbingStatus {
 
 /// Computes the probe plan of each tunnel.
 #[derive(Debug, Default)]
-pub struct ProbePlanner {
+pub(crate) struct ProbePlanner {
     budget: CpuBudget,
     monitor: FaultMonitor,
     /// When the budget was last updated, and the time that probing had taken by then.
@@ -71,7 +71,7 @@ pub struct ProbePlanner {
 impl ProbePlanner {
     /// Updates the probe plan of each established tunnel in `tunnels`, and sends this node's claims to the
     /// other members.
-    pub fn plan(
+    pub(super) fn plan(
         &mut self,
         quality: &LineQualityHandle,
         now: Duration,
@@ -118,7 +118,7 @@ impl ProbePlanner {
     }
 
     /// The shortest time between two reads of all sessions, in seconds. It is longer during a mass redial.
-    pub fn sample_period_min_s(&self, now: Duration) -> u64 {
+    pub(crate) fn sample_period_min_s(&self, now: Duration) -> u64 {
         if now < self.redial_until { REDIAL_SAMPLE_PERIOD_S } else { 1 }
     }
 

@@ -21,7 +21,7 @@ const RELIABILITY_WINDOW: Duration = Duration::from_secs(2);
 
 /// A member's claim to probe one tunnel. The sort order is the rank in the election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ProberClaim {
+pub(crate) struct ProberClaim {
     /// The member has recently received datagrams of the tunnel.
     pub hears: bool,
     /// The member is the current prober. It stays the prober while no member receives the tunnel, so that it
@@ -31,7 +31,7 @@ pub struct ProberClaim {
 
 /// A member that could probe.
 #[derive(Debug)]
-pub struct ProberCandidate {
+pub(crate) struct ProberCandidate {
     pub node: NodeId,
     /// Whether the member has a route to the LACs. Without one it is not elected, because its probes would
     /// look like loss.
@@ -41,13 +41,13 @@ pub struct ProberCandidate {
 
 /// The latest claims of the other members, with their arrival times.
 #[derive(Debug, Default)]
-pub struct ReceivedProberClaims {
+pub(crate) struct ReceivedProberClaims {
     last: BTreeMap<NodeId, (Duration, Vec<u8>)>,
     dropped_at: BTreeMap<NodeId, Duration>,
 }
 
 /// Returns the member that should probe a tunnel.
-pub fn prober(candidates: &[ProberCandidate], tunnel: TunnelId, owner: NodeId) -> Option<NodeId> {
+pub(super) fn prober(candidates: &[ProberCandidate], tunnel: TunnelId, owner: NodeId) -> Option<NodeId> {
     let rank = |peer: &&ProberCandidate| {
         let claim = peer.claims.get(&tunnel).copied().unwrap_or_default();
         (claim, peer.node == owner, Reverse(peer.node))
@@ -57,7 +57,7 @@ pub fn prober(candidates: &[ProberCandidate], tunnel: TunnelId, owner: NodeId) -
 
 /// Encodes claims as one varint per tunnel, with the difference from the previous tunnel ID and two flags.
 /// The result is at most 65,535 bytes.
-pub fn encode(claims: &BTreeMap<TunnelId, ProberClaim>) -> Vec<u8> {
+pub(super) fn encode(claims: &BTreeMap<TunnelId, ProberClaim>) -> Vec<u8> {
     let (mut bytes, mut last) = (Vec::new(), 0);
     for (tunnel, claim) in claims.iter().filter(|(_, claim)| **claim != ProberClaim::default()) {
         let distance = tunnel.get() - std::mem::replace(&mut last, tunnel.get());
@@ -70,27 +70,27 @@ pub fn encode(claims: &BTreeMap<TunnelId, ProberClaim>) -> Vec<u8> {
 }
 
 impl ReceivedProberClaims {
-    pub fn receive(&mut self, now: Duration, from: NodeId, claims: Vec<u8>) {
+    pub(super) fn receive(&mut self, now: Duration, from: NodeId, claims: Vec<u8>) {
         self.last.insert(from, (now, claims));
     }
 
-    pub fn note_drops(&mut self, now: Duration, from: NodeId) {
+    pub(crate) fn note_drops(&mut self, now: Duration, from: NodeId) {
         self.dropped_at.insert(from, now);
     }
 
     /// Whether the member's messages arrive in time, and report no dropped packets.
-    pub fn is_reliable(&self, now: Duration, node: NodeId) -> bool {
+    pub(crate) fn is_reliable(&self, now: Duration, node: NodeId) -> bool {
         let is_recent = |at: &Duration| now < *at + RELIABILITY_WINDOW;
         self.last.get(&node).is_some_and(|(at, _)| is_recent(at))
             && !self.dropped_at.get(&node).is_some_and(is_recent)
     }
 
     /// The members whose claims are current.
-    pub fn senders(&self, now: Duration) -> impl Iterator<Item = NodeId> {
+    pub(super) fn senders(&self, now: Duration) -> impl Iterator<Item = NodeId> {
         self.last.iter().filter(move |(_, (at, _))| now < *at + CLAIMS_MAX_AGE).map(|(node, _)| *node)
     }
 
-    pub fn of(&self, node: NodeId) -> BTreeMap<TunnelId, ProberClaim> {
+    pub(super) fn of(&self, node: NodeId) -> BTreeMap<TunnelId, ProberClaim> {
         let (mut bytes, mut last) = (self.last.get(&node).map_or(&[][..], |(_, bytes)| bytes), 0u16);
         let next = || {
             let word = decode_varint(&mut bytes).ok()?;

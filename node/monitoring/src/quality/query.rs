@@ -59,25 +59,25 @@ pub struct QueryResult {
 /// The queries in progress: this node's queries that wait for replies, and the queued queries of other
 /// members.
 #[derive(Debug)]
-pub struct PendingQueries {
+pub(crate) struct PendingQueries {
     open: PendingReplies<(NodeId, SeriesReply)>,
     requests: RequestQueue<(NodeId, SeriesQuery), QUEUED_QUERIES_MAX>,
     reads: Semaphore,
 }
 
 impl PendingQueries {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self { open: Default::default(), requests: Default::default(), reads: Semaphore::new(READS_MAX) }
     }
 
     /// Queues another member's query. Returns `false` if the queue is full.
-    pub fn queue_query(&self, from: NodeId, question: SeriesQuery) -> bool {
+    pub(crate) fn queue_query(&self, from: NodeId, question: SeriesQuery) -> bool {
         self.requests.push((from, question))
     }
 
     /// Passes a reply chunk to the waiting query. Returns `false` if its queue is full. A late reply is
     /// ignored and returns `true`.
-    pub fn deliver_reply(&self, from: NodeId, answer: SeriesReply) -> bool {
+    pub(crate) fn deliver_reply(&self, from: NodeId, answer: SeriesReply) -> bool {
         self.open.deliver(answer.number, (from, answer))
     }
 }
@@ -173,7 +173,7 @@ impl LineQualityHandle {
 }
 
 /// Handles the queries of other members. Spawn it as a task.
-pub async fn serve(quality: Arc<LineQualityHandle>) {
+pub(super) async fn serve(quality: Arc<LineQualityHandle>) {
     let Some(mut inbox) = quality.exchange.requests.take_receiver() else {
         return;
     };

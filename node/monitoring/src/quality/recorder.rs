@@ -40,7 +40,7 @@ pub struct LineQualityTotals {
     lines: [i64; 2],
 }
 
-pub type TotalsByLac = BTreeMap<Arc<str>, LineQualityTotals>;
+pub(crate) type TotalsByLac = BTreeMap<Arc<str>, LineQualityTotals>;
 
 impl LineQualityTotals {
     fn add(&mut self, other: &Self) {
@@ -54,7 +54,7 @@ impl LineQualityTotals {
 }
 
 /// Runs until `stop` is closed.
-pub fn run(quality: &LineQualityHandle, stop: &Receiver<()>) {
+pub(super) fn run(quality: &LineQualityHandle, stop: &Receiver<()>) {
     let (directory, mut planner) = (&quality.common.directory, ProbePlanner::default());
     let (mut sampled_s, mut is_last) = (clock::unix().as_secs(), false);
     quality.store.memory().rotate(BinWidth::Fine.start(sampled_s));

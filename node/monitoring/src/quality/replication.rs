@@ -31,7 +31,7 @@ const UNSYNCED_CHUNKS_MAX: u64 = 16;
 
 /// The sending side.
 #[derive(Debug, Default)]
-pub struct FileSender {
+pub(crate) struct FileSender {
     transfer: Option<OutgoingFile>,
     /// Until when each member is skipped.
     skipped_until: BTreeMap<NodeId, Duration>,
@@ -54,7 +54,7 @@ struct OutgoingFile {
 
 impl FileSender {
     /// Returns the next chunk to send. `members` lists the possible receivers, in order of preference.
-    pub fn poll(
+    pub(super) fn poll(
         &mut self,
         store: &MeasurementStore,
         members: &[NodeId],
@@ -84,7 +84,7 @@ impl FileSender {
         Ok(Some((transfer.to, chunk)))
     }
 
-    pub fn handle_receipt(
+    pub(crate) fn handle_receipt(
         &mut self,
         store: &MeasurementStore,
         from: NodeId,
@@ -113,23 +113,23 @@ impl FileSender {
 
     /// Returns whether the parts of `hour` went to several members, so that none of them can compute its
     /// hourly bins. Clears the records up to that hour.
-    pub fn take_is_split(&mut self, hour: u64) -> bool {
+    pub(crate) fn take_is_split(&mut self, hour: u64) -> bool {
         let holders = self.holders.iter().filter(|(of, _)| *of == hour).count();
         self.holders.retain(|(of, _)| *of > hour);
         holders > 1
     }
 
     /// Starts the file in progress again, because it has changed.
-    pub fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.transfer = None;
     }
 
-    pub fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.transfer.is_none()
     }
 
     /// The failed transfers since the last call.
-    pub fn take_failures(&mut self) -> u64 {
+    pub(crate) fn take_failures(&mut self) -> u64 {
         std::mem::take(&mut self.failures)
     }
 
@@ -167,7 +167,7 @@ impl FileSender {
 
 /// The receiving side.
 #[derive(Debug, Default)]
-pub struct FileReceiver {
+pub(crate) struct FileReceiver {
     arriving: BTreeMap<NodeId, IncomingFile>,
     forgotten: Vec<(RangeInclusive<SeriesKey>, Duration)>,
 }
@@ -182,7 +182,7 @@ struct IncomingFile {
 impl FileReceiver {
     /// Stores a chunk and returns its receipt. `reserve_space` frees space for a file of the given size, and
     /// returns whether the file fits.
-    pub fn store_chunk(
+    pub(crate) fn store_chunk(
         &mut self,
         store: &MeasurementStore,
         from: NodeId,
@@ -200,7 +200,12 @@ impl FileReceiver {
     }
 
     /// Aborts all incoming transfers, and erases these series from the files that arrive in the next minutes.
-    pub fn forget(&mut self, store: &MeasurementStore, keys: RangeInclusive<SeriesKey>, now: Duration) {
+    pub(super) fn forget(
+        &mut self,
+        store: &MeasurementStore,
+        keys: RangeInclusive<SeriesKey>,
+        now: Duration,
+    ) {
         Vec::from_iter(self.arriving.keys().copied()).into_iter().for_each(|from| self.abandon(store, from));
         self.forgotten.retain(|(_, until)| now < *until);
         self.forgotten.push((keys, now + ERASE_INCOMING_FOR));

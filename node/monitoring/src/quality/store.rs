@@ -27,18 +27,18 @@ use super::{BinWidth, MeasurementBin, SeriesKey, TimeSeries};
 const LOG_TARGET: &str = "holdfast::quality::store";
 
 /// The subdirectory of the data directory that holds the files.
-pub const QUALITY_DIR: &str = "quality";
+pub(crate) const QUALITY_DIR: &str = "quality";
 /// The suffix of a file that no other member has a copy of.
 const LOCAL_SUFFIX: &str = ".local";
 /// The suffix of a file that is being written.
 const TEMP_SUFFIX: &str = ".new";
 
 /// The series that one node stores, by key and then by the node that measured them.
-pub type StoredSeries = BTreeMap<SeriesKey, BTreeMap<NodeId, TimeSeries>>;
+pub(crate) type StoredSeries = BTreeMap<SeriesKey, BTreeMap<NodeId, TimeSeries>>;
 
 /// This node's measurement files, and the bins that are not written yet.
 #[derive(Debug)]
-pub struct MeasurementStore {
+pub(crate) struct MeasurementStore {
     dir: PathBuf,
     me: NodeId,
     metrics: Arc<Metrics>,
@@ -51,7 +51,7 @@ pub struct MeasurementStore {
 
 impl MeasurementStore {
     /// Creates a store whose catalog is empty until [`Self::load`] is called.
-    pub fn new(dir: PathBuf, me: NodeId, metrics: Arc<Metrics>) -> Self {
+    pub(super) fn new(dir: PathBuf, me: NodeId, metrics: Arc<Metrics>) -> Self {
         Self {
             dir,
             me,
@@ -64,7 +64,7 @@ impl MeasurementStore {
     }
 
     /// Lists the files, and deletes unfinished ones.
-    pub fn load(&self) -> io::Result<()> {
+    pub(super) fn load(&self) -> io::Result<()> {
         fs::create_dir_all(&self.dir)?;
         atomic_file::sync_entry(&self.dir)?;
         let mut found = MeasurementFileCatalog::default();
@@ -83,35 +83,35 @@ impl MeasurementStore {
         Ok(())
     }
 
-    pub fn catalog(&self) -> RwLockReadGuard<'_, MeasurementFileCatalog> {
+    pub(crate) fn catalog(&self) -> RwLockReadGuard<'_, MeasurementFileCatalog> {
         self.catalog.read()
     }
 
-    pub fn memory(&self) -> MutexGuard<'_, BinBuffer> {
+    pub(super) fn memory(&self) -> MutexGuard<'_, BinBuffer> {
         self.memory.lock()
     }
 
-    pub fn directory(&self) -> &std::path::Path {
+    pub(super) fn directory(&self) -> &std::path::Path {
         &self.dir
     }
 
     /// Aborts any running merge, which would delay the node's restart. The next process repeats the merge.
-    pub fn close(&self) {
+    pub(super) fn close(&self) {
         self.is_closing.store(true, Relaxed);
     }
 
     /// Why measurements are not being stored.
-    pub fn warning(&self) -> Option<String> {
+    pub(super) fn warning(&self) -> Option<String> {
         self.warning.lock().clone()
     }
 
-    pub fn set_warning(&self, warning: Option<String>) {
+    pub(crate) fn set_warning(&self, warning: Option<String>) {
         *self.warning.lock() = warning;
     }
 
     /// Reads the series that `range` selects, in bins of this width from `since` on. Damaged files are
     /// skipped and counted.
-    pub fn read(&self, range: &SeriesKeyRange, width: BinWidth, since: u64) -> StoredSeries {
+    pub(super) fn read(&self, range: &SeriesKeyRange, width: BinWidth, since: u64) -> StoredSeries {
         let (catalog, mut held) = (self.catalog(), StoredSeries::new());
         for slice in catalog.slices().into_iter().filter(|slice| slice.end() > since) {
             for name in catalog.sources(slice, width) {
@@ -142,7 +142,7 @@ impl MeasurementStore {
     }
 
     /// Reads a window of the series with these keys. Opens only the files of the window's hours.
-    pub fn read_keys(&self, keys: &BTreeSet<SeriesKey>, window: &BinWindow) -> StoredSeries {
+    pub(crate) fn read_keys(&self, keys: &BTreeSet<SeriesKey>, window: &BinWindow) -> StoredSeries {
         let (catalog, mut held, BinWindow { width, starts }) = (self.catalog(), StoredSeries::new(), window);
         let overlaps = |slice: &NodeAndHour| slice.end() > *starts.start() && slice.hour <= *starts.end();
         for slice in catalog.slices().into_iter().filter(overlaps) {
@@ -173,7 +173,7 @@ impl MeasurementStore {
 
     /// Writes the measurements of one 100-second period to a new file (a "part"). Its serial number is at
     /// least `now_ms`, so it exceeds those that this node used before losing a disk.
-    pub fn write(&self, block: &Arc<BinsOfPeriod>, now_ms: u64) -> io::Result<()> {
+    pub(super) fn write(&self, block: &Arc<BinsOfPeriod>, now_ms: u64) -> io::Result<()> {
         let slice = NodeAndHour { hour: BinWidth::Hour.start(block.start), origin: self.me };
         let own = self.catalog().0.keys().filter(|name| name.slice == slice).map(|name| name.serial).max();
         let name = FileName { slice, serial: own.map_or(0, |serial| serial + 1).max(now_ms), merged: None };
@@ -193,13 +193,13 @@ impl MeasurementStore {
     }
 
     /// Removes a block from memory.
-    pub fn discard(&self, block: &Arc<BinsOfPeriod>) {
+    pub(crate) fn discard(&self, block: &Arc<BinsOfPeriod>) {
         self.memory().unwritten.retain(|other| !Arc::ptr_eq(other, block));
     }
 
     /// Merges the files of one node and hour (`slice`) into one file, with one page of each source in memory.
     /// With `wants_copy`, the new file is replicated even if its sources already were.
-    pub fn merge(&self, slice: NodeAndHour, width: BinWidth, wants_copy: bool) -> io::Result<()> {
+    pub(super) fn merge(&self, slice: NodeAndHour, width: BinWidth, wants_copy: bool) -> io::Result<()> {
         let catalog = self.catalog();
         let sources: Vec<_> =
             catalog.sources(slice, width).into_iter().map(|name| (name, catalog.0[&name])).collect();
@@ -241,7 +241,7 @@ impl MeasurementStore {
 
     /// Renames the temporary file at [`Self::temporary_path`] to `name`. If a file with that name exists, the
     /// larger one is kept.
-    pub fn adopt(&self, writer: NodeId, name: FileName, entry: CatalogEntry) -> io::Result<()> {
+    pub(super) fn adopt(&self, writer: NodeId, name: FileName, entry: CatalogEntry) -> io::Result<()> {
         let mut catalog = self.catalog_mut();
         if catalog.0.get(&name).is_some_and(|known| known.bytes > entry.bytes) {
             return fs::remove_file(self.temporary_path(writer));
@@ -254,7 +254,7 @@ impl MeasurementStore {
     }
 
     /// Records that another member has a copy.
-    pub fn note_copied(&self, name: FileName) -> io::Result<()> {
+    pub(crate) fn note_copied(&self, name: FileName) -> io::Result<()> {
         let mut catalog = self.catalog_mut();
         let Some(entry) = catalog.0.get_mut(&name) else {
             return Ok(());
@@ -265,7 +265,7 @@ impl MeasurementStore {
         Ok(())
     }
 
-    pub fn delete(&self, names: &[FileName]) -> io::Result<()> {
+    pub(super) fn delete(&self, names: &[FileName]) -> io::Result<()> {
         for name in names {
             let mut catalog = self.catalog_mut();
             let Some(entry) = catalog.0.get(name) else {
@@ -280,14 +280,14 @@ impl MeasurementStore {
     }
 
     /// Deletes the files that have expired or have been merged.
-    pub fn prune(&self, retention: Retention, now_s: u64) -> io::Result<()> {
+    pub(super) fn prune(&self, retention: Retention, now_s: u64) -> io::Result<()> {
         let obsolete = self.catalog().obsolete(retention, now_s);
         self.delete(&obsolete)
     }
 
     /// Erases the series in a key range from memory and from all files. An unreadable file is deleted,
     /// because it may contain them.
-    pub fn erase(&self, keys: &RangeInclusive<SeriesKey>) -> io::Result<()> {
+    pub(super) fn erase(&self, keys: &RangeInclusive<SeriesKey>) -> io::Result<()> {
         self.memory().erase(keys);
         let files = self.catalog().0.clone();
         for (name, entry) in files {
@@ -304,13 +304,13 @@ impl MeasurementStore {
         self.sync_directory()
     }
 
-    pub fn path(&self, name: FileName, entry: CatalogEntry) -> PathBuf {
+    pub(super) fn path(&self, name: FileName, entry: CatalogEntry) -> PathBuf {
         self.dir.join(format!("{name}{}", if entry.is_local { LOCAL_SUFFIX } else { "" }))
     }
 
     /// Returns the temporary path of a file that is being written. `writer` is this node, or the member that
     /// sends a copy.
-    pub fn temporary_path(&self, writer: NodeId) -> PathBuf {
+    pub(crate) fn temporary_path(&self, writer: NodeId) -> PathBuf {
         self.dir.join(format!("{writer}{TEMP_SUFFIX}"))
     }
 

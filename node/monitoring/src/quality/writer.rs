@@ -33,7 +33,7 @@ const PART_BYTES_PER_LINE: u64 = 64;
 const LAST_COPY_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
-pub enum Event {
+pub(super) enum Event {
     /// The recorder has finished a block.
     Block,
     Chunk(NodeId, FileChunk),
@@ -50,7 +50,7 @@ struct MeasurementWriter<'a> {
     is_loaded: bool,
 }
 
-pub fn run(quality: &LineQualityHandle, events: &mpsc::Receiver<Event>) {
+pub(super) fn run(quality: &LineQualityHandle, events: &mpsc::Receiver<Event>) {
     let mut writer = MeasurementWriter {
         quality,
         sender: FileSender::default(),

@@ -15,7 +15,7 @@ const PAUSE_MAX_MS: u64 = 15_000;
 
 /// The current series of each operator.
 #[derive(Debug, Default)]
-pub struct DisconnectRuns(BTreeMap<String, Run>);
+pub(crate) struct DisconnectRuns(BTreeMap<String, Run>);
 
 #[derive(Debug, Default)]
 struct Run {
@@ -26,7 +26,7 @@ struct Run {
 
 impl DisconnectRuns {
     /// Returns what to record for an action.
-    pub fn fold(&mut self, id: EventId, event: TimelineEvent) -> (EventId, TimelineEvent) {
+    pub(super) fn fold(&mut self, id: EventId, event: TimelineEvent) -> (EventId, TimelineEvent) {
         self.0.retain(|_, run| id.at_ms.abs_diff(run.last_ms) <= PAUSE_MAX_MS);
         if event.code != OperatorAction::DISCONNECT_SESSION {
             return (id, event);

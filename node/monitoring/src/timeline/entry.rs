@@ -4,11 +4,11 @@ use holdfast_management::api::TimelineEvent;
 use serde::{Deserialize, Serialize};
 
 /// The time that a sample covers. It equals a bin of the line measurements, which supply the traffic.
-pub const SAMPLE_S: u64 = 100;
-pub const HOUR_MS: u64 = 3_600_000;
+pub(crate) const SAMPLE_S: u64 = 100;
+pub(crate) const HOUR_MS: u64 = 3_600_000;
 /// Entries that are further in the future come from a wrong clock, and are ignored. They are not deleted, because
 /// the wrong clock may be this node's.
-pub const CLOCK_AHEAD_MAX_MS: u64 = HOUR_MS;
+pub(crate) const CLOCK_AHEAD_MAX_MS: u64 = HOUR_MS;
 /// Later updates of an event wait for the next periodic write, because the Raft log shares the disk.
 const URGENT_REVISIONS: u32 = 10;
 /// Longer texts are truncated, so that an entry always fits into a frame.
@@ -16,7 +16,7 @@ const TEXT_BYTES_MAX: usize = 1_024;
 
 /// Identifies an entry in the whole cluster, and sorts by time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct EventId {
+pub(crate) struct EventId {
     /// Milliseconds since 1970.
     #[serde(rename = "ms")]
     pub at_ms: u64,
@@ -30,10 +30,10 @@ pub struct EventId {
 
 /// Hours since 1970. The entries of one hour share a file and a digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Hour(pub u64);
+pub(crate) struct Hour(pub u64);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub(super) struct Entry {
     pub id: EventId,
     /// Of two copies, the one with the higher revision is kept.
     #[serde(rename = "rev")]
@@ -44,14 +44,14 @@ pub struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Content {
+pub(super) enum Content {
     Event(Box<TimelineEvent>),
     Sample(Sample),
 }
 
 /// What one node has seen in [`SAMPLE_S`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sample {
+pub(super) struct Sample {
     /// For how long the node has measured, in milliseconds.
     pub ms: u64,
     /// The lowest and the highest number of sessions in the whole cluster.
@@ -64,13 +64,13 @@ pub struct Sample {
 }
 
 impl EventId {
-    pub const fn hour(self) -> Hour {
+    pub(crate) const fn hour(self) -> Hour {
         Hour(self.at_ms / HOUR_MS)
     }
 }
 
 impl Content {
-    pub fn event(id: EventId, mut event: TimelineEvent) -> Self {
+    pub(super) fn event(id: EventId, mut event: TimelineEvent) -> Self {
         event.at_unix_s = id.at_ms / 1_000;
         for text in
             [&mut event.text, &mut event.subject, &mut event.detail, &mut event.operator, &mut event.user]
@@ -82,19 +82,19 @@ impl Content {
 }
 
 /// Returns as much of a text as an event keeps.
-pub fn truncated(text: &str) -> &str {
+pub(super) fn truncated(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
 impl Entry {
-    pub fn event(&self) -> Option<&TimelineEvent> {
+    pub(super) fn event(&self) -> Option<&TimelineEvent> {
         match &self.content {
             Content::Event(event) => Some(event),
             Content::Sample(_) => None,
         }
     }
 
-    pub fn sample(&self) -> Option<Sample> {
+    pub(super) fn sample(&self) -> Option<Sample> {
         match self.content {
             Content::Event(_) => None,
             Content::Sample(sample) => Some(sample),
@@ -102,7 +102,7 @@ impl Entry {
     }
 
     /// Erases the subscriber's name. The result supersedes every other copy.
-    pub fn erase_user(&mut self) {
+    pub(crate) fn erase_user(&mut self) {
         if let Content::Event(event) = &mut self.content
             && !event.user.is_empty()
         {
@@ -112,17 +112,17 @@ impl Entry {
     }
 
     /// Whether the entry must be written at once: a new event, one of its first updates, or an erasure.
-    pub fn is_urgent(&self) -> bool {
+    pub(crate) fn is_urgent(&self) -> bool {
         self.event().is_some() && !(URGENT_REVISIONS..u32::MAX).contains(&self.revision)
     }
 
     /// The entry's line in a file.
-    pub fn line(&self) -> String {
+    pub(super) fn line(&self) -> String {
         serde_json::to_string(self).expect("an entry has only strings and numbers") + "\n"
     }
 
     /// Leaves out the content, to which a later release may add fields.
-    pub fn digest(&self) -> u32 {
+    pub(super) fn digest(&self) -> u32 {
         let EventId { at_ms, recorder, serial } = self.id;
         let numbers = [at_ms, recorder, serial.into(), self.revision.into()];
         crc32c::crc32c(numbers.map(u64::to_le_bytes).as_flattened())
@@ -131,7 +131,7 @@ impl Entry {
 
 impl Sample {
     /// Combines two consecutive samples. A session count from a current table replaces one from a stale table.
-    pub fn then(self, other: Self) -> Self {
+    pub(super) fn then(self, other: Self) -> Self {
         let ([low, high], [other_low, other_high]) = (self.sessions, other.sessions);
         Self {
             ms: self.ms.saturating_add(other.ms),
@@ -146,7 +146,7 @@ impl Sample {
     }
 
     /// Combines two nodes' samples of the same time.
-    pub fn beside(self, other: Self) -> Self {
+    pub(super) fn beside(self, other: Self) -> Self {
         Self { ms: self.ms.max(other.ms), ..self.then(other) }
     }
 }

@@ -19,7 +19,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Message {
+pub(super) enum Message {
     New(Entry),
     /// Asks for the digests.
     Hello,
@@ -33,7 +33,7 @@ pub enum Message {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cursor {
+pub(crate) struct Cursor {
     hour: Hour,
     /// The digest that has caused the fetch.
     digest: u64,
@@ -42,7 +42,7 @@ pub struct Cursor {
 
 /// The state of the exchange with one other member.
 #[derive(Debug, Default)]
-pub struct Exchange {
+pub(crate) struct Exchange {
     wanted: BTreeMap<Hour, u64>,
     /// The digests that were fetched and still differ, for example because this node has a lower size limit.
     fetched: BTreeMap<Hour, u64>,
@@ -52,7 +52,12 @@ pub struct Exchange {
 
 impl Exchange {
     /// Returns the replies.
-    pub fn handle_input(&mut self, now: Duration, store: &mut Store, message: Message) -> Vec<Message> {
+    pub(super) fn handle_input(
+        &mut self,
+        now: Duration,
+        store: &mut Store,
+        message: Message,
+    ) -> Vec<Message> {
         match message {
             Message::New(entry) => store.insert(entry),
             Message::Hello => return digests(store),

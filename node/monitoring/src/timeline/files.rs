@@ -15,28 +15,28 @@ use super::restarts::ProcessRecord;
 use super::store::Loaded;
 
 /// The table version from which the files are written. After a rollback, nothing would expire or erase them.
-pub const WRITTEN_FROM: u32 = 13;
+pub(crate) const WRITTEN_FROM: u32 = 13;
 /// The digit is the format version.
 const HEADER: &str = "HFTIME 1\n";
 const PROCESS_FILE: &str = "process";
 
 #[derive(Debug)]
-pub struct Files {
+pub(super) struct Files {
     pub dir: PathBuf,
 }
 
 impl Files {
-    pub fn in_data_dir(data_dir: &Path) -> Self {
+    pub(crate) fn in_data_dir(data_dir: &Path) -> Self {
         Self { dir: data_dir.join("timeline") }
     }
 
     /// Lists the hours that have a file.
-    pub fn hours(&self) -> io::Result<Vec<Hour>> {
+    pub(super) fn hours(&self) -> io::Result<Vec<Hour>> {
         let hour = |path: &PathBuf| path.file_name()?.to_str()?.parse().ok().map(Hour);
         Ok(self.paths()?.iter().filter_map(hour).collect())
     }
 
-    pub fn read(&self, hour: Hour) -> io::Result<Loaded> {
+    pub(super) fn read(&self, hour: Hour) -> io::Result<Loaded> {
         let path = self.dir.join(hour.0.to_string());
         let bytes = or_default(fs::read(&path)).map_err(|error| {
             let text = format!("cannot read {}: {error}; repair or delete that file", path.display());
@@ -55,7 +55,7 @@ impl Files {
         Ok(file)
     }
 
-    pub fn write(&self, hour: Hour, entries: &[Arc<Entry>]) -> io::Result<()> {
+    pub(super) fn write(&self, hour: Hour, entries: &[Arc<Entry>]) -> io::Result<()> {
         let name = hour.0.to_string();
         match entries {
             [] => atomic_file::remove(&self.dir.join(name)),
@@ -64,22 +64,22 @@ impl Files {
     }
 
     /// Returns `None` if the file is missing or damaged.
-    pub fn read_process(&self) -> Option<ProcessRecord> {
+    pub(crate) fn read_process(&self) -> Option<ProcessRecord> {
         let text = fs::read_to_string(self.dir.join(PROCESS_FILE)).ok()?;
         serde_json::from_str(text.strip_prefix(HEADER)?).ok()
     }
 
-    pub fn write_process(&self, process: &ProcessRecord) -> io::Result<()> {
+    pub(crate) fn write_process(&self, process: &ProcessRecord) -> io::Result<()> {
         self.replace(PROCESS_FILE, &(serde_json::to_string(process)? + "\n"))
     }
 
     /// Removes the remains of writes that a crash has interrupted.
-    pub fn remove_temp_files(&self) -> io::Result<()> {
+    pub(crate) fn remove_temp_files(&self) -> io::Result<()> {
         let is_temporary = |path: &PathBuf| path.extension().is_some_and(|it| it == TEMP_EXTENSION);
         self.paths()?.into_iter().filter(is_temporary).try_for_each(fs::remove_file)
     }
 
-    pub fn remove_all(&self) -> io::Result<()> {
+    pub(crate) fn remove_all(&self) -> io::Result<()> {
         or_default(fs::remove_dir_all(&self.dir))
     }
 

@@ -87,7 +87,7 @@ impl Timeline {
     }
 
     /// Samples the session count and this node's traffic once per second. Spawn it as a task.
-    pub async fn keep_sampling(self: Arc<Self>, quality: Arc<LineQualityHandle>) {
+    pub(crate) async fn keep_sampling(self: Arc<Self>, quality: Arc<LineQualityHandle>) {
         self.until_loaded().await;
         let total_bytes = || {
             let totals = quality.totals();
@@ -119,7 +119,7 @@ impl Timeline {
 }
 
 /// Exchanges entries with the other members, and records the failovers that this node carries out.
-pub async fn follow_members(timeline: Arc<Timeline>) {
+pub(crate) async fn follow_members(timeline: Arc<Timeline>) {
     let Some(members) = &timeline.common.members else {
         return;
     };
@@ -153,7 +153,7 @@ pub async fn follow_members(timeline: Arc<Timeline>) {
     }
 }
 
-pub fn encode(message: &Message) -> Vec<u8> {
+pub(super) fn encode(message: &Message) -> Vec<u8> {
     Topic::Timeline.encode(&serde_json::to_vec(message).expect("a message has only strings and numbers"))
 }
 

@@ -12,7 +12,7 @@ use holdfast_management::api::{Condition, ConditionCode, EventKind, TimelineEven
 use super::entry::{CLOCK_AHEAD_MAX_MS, Entry, EventId, truncated};
 
 /// For how long this node must disagree with the timeline if its own view may be the outdated one.
-pub const DOUBT_MS: u64 = 20_000;
+pub(crate) const DOUBT_MS: u64 = 20_000;
 /// A problem is backdated to its start by at most this time, so that its event has not expired already.
 const BACKDATING_MAX_MS: u64 = 3_600_000;
 /// An open problem whose event was deleted is recorded again, but not in the hour whose limit may have deleted it.
@@ -27,7 +27,7 @@ const START_UP_MS: u64 = 30_000;
 type Identity = (u64, String, String);
 
 #[derive(Debug)]
-pub struct ProblemTracker {
+pub(crate) struct ProblemTracker {
     me: u64,
     /// The problems of the last update, each with the time of the event that it had, if any.
     seen: BTreeMap<Identity, Option<u64>>,
@@ -36,12 +36,12 @@ pub struct ProblemTracker {
 }
 
 impl ProblemTracker {
-    pub fn new(me: u64) -> Self {
+    pub(super) fn new(me: u64) -> Self {
         Self { me, seen: BTreeMap::new(), doubts: BTreeMap::new() }
     }
 
     /// Returns the events to record. `acts_for` gets another node and whether a problem is one of the whole cluster.
-    pub fn update(
+    pub(super) fn update(
         &mut self,
         now_ms: u64,
         problems: &[Condition],
@@ -126,16 +126,16 @@ fn is_part_of_restart(now_ms: u64, problem: &Condition, entries: &[Arc<Entry>]) 
 }
 
 /// Returns the event for a problem that an operator dismisses.
-pub fn dismissal(problem: &Condition) -> TimelineEvent {
+pub(crate) fn dismissal(problem: &Condition) -> TimelineEvent {
     end(ProblemDismissed, problem.identity())
 }
 
 /// Returns what the events of one problem, or of one mass disconnect, have in common.
-pub fn identity(event: &TimelineEvent) -> (u64, &str, &str) {
+pub(super) fn identity(event: &TimelineEvent) -> (u64, &str, &str) {
     (event.node, &event.code, &event.subject)
 }
 
-pub fn is_end(event: &TimelineEvent) -> bool {
+pub(crate) fn is_end(event: &TimelineEvent) -> bool {
     event.is(ProblemCleared) || event.is(ProblemDismissed)
 }
 
@@ -158,7 +158,7 @@ fn owned((node, code, subject): (u64, &str, &str)) -> Identity {
     (node, code.to_owned(), subject.to_owned())
 }
 
-pub fn raised(problem: &Condition) -> TimelineEvent {
+pub(super) fn raised(problem: &Condition) -> TimelineEvent {
     let meaning = ConditionCode::ALL.iter().find(|(code, _)| *code == problem.code);
     let text = meaning.map_or("", |(_, text)| text.trim_end_matches('.'));
     TimelineEvent {

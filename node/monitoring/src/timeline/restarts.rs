@@ -16,7 +16,7 @@ pub enum StopCause {
 
 /// What a process leaves for its successor. It outlasts the event of its start, which may have expired.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProcessRecord {
+pub(crate) struct ProcessRecord {
     pub release: String,
     pub has_stopped_cleanly: bool,
 }
@@ -35,7 +35,7 @@ impl StopCause {
 }
 
 impl ProcessRecord {
-    pub fn running() -> Self {
+    pub(super) fn running() -> Self {
         Self {
             release: format!("{} (table version {COMMAND_VERSION})", env!("CARGO_PKG_VERSION")),
             has_stopped_cleanly: false,
@@ -43,7 +43,7 @@ impl ProcessRecord {
     }
 
     /// Returns the events of this process's start.
-    pub fn start_events(&self, previous: Option<&Self>, table_version: u32) -> Vec<TimelineEvent> {
+    pub(crate) fn start_events(&self, previous: Option<&Self>, table_version: u32) -> Vec<TimelineEvent> {
         let release = &self.release;
         let start = match previous.map(|it| it.has_stopped_cleanly) {
             None => Restart.event("started", format!("the node started with Holdfast {release}")),

@@ -12,7 +12,7 @@ use super::entry::{Entry, EventId, HOUR_MS, Hour, Sample};
 use super::problems::is_end;
 
 /// The maximum number of events with one kind and code in one hour. The first and the last half are kept.
-pub const HOURLY_EVENTS_MAX: usize = 1_000;
+pub(crate) const HOURLY_EVENTS_MAX: usize = 1_000;
 /// An upper estimate of a sample's line, which saves encoding every sample at each start.
 const SAMPLE_BYTES: usize = 150;
 const MINUTE_MS: u64 = 60_000;
@@ -20,7 +20,7 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// The times before which data has expired, in milliseconds since 1970, and the size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retention {
+pub(super) struct Retention {
     pub events_from_ms: u64,
     pub samples_from_ms: u64,
     pub users_from_ms: u64,
@@ -29,13 +29,13 @@ pub struct Retention {
 
 /// The content of one hour's file.
 #[derive(Debug, Default)]
-pub struct Loaded {
+pub(crate) struct Loaded {
     pub entries: Vec<Entry>,
     pub damaged_lines: u64,
 }
 
 #[derive(Debug)]
-pub struct Store {
+pub(crate) struct Store {
     retention: Retention,
     /// The entries with their sizes in bytes.
     entries: BTreeMap<EventId, (Arc<Entry>, usize)>,
@@ -58,7 +58,7 @@ struct Class {
 
 impl Retention {
     /// The times advance once per minute. Without a timeline, the overview still needs one day of samples.
-    pub fn at(now_ms: u64, config: &HistoryConfig) -> Self {
+    pub(super) fn at(now_ms: u64, config: &HistoryConfig) -> Self {
         let from = |days: u32| match days {
             0 => u64::MAX,
             days => (now_ms - now_ms % MINUTE_MS).saturating_sub(u64::from(days) * DAY_MS),
@@ -77,7 +77,7 @@ impl Retention {
 }
 
 impl Store {
-    pub fn new(retention: Retention) -> Self {
+    pub(super) fn new(retention: Retention) -> Self {
         Self {
             retention,
             entries: BTreeMap::new(),
@@ -90,7 +90,7 @@ impl Store {
     }
 
     /// Deletes what the limits no longer allow.
-    pub fn set_retention(&mut self, retention: Retention) {
+    pub(crate) fn set_retention(&mut self, retention: Retention) {
         if std::mem::replace(&mut self.retention, retention) == retention {
             return;
         }
@@ -102,7 +102,7 @@ impl Store {
     }
 
     /// Adds an entry, unless it has expired or the store has a copy that is as new.
-    pub fn insert(&mut self, mut entry: Entry) {
+    pub(super) fn insert(&mut self, mut entry: Entry) {
         let id = entry.id;
         if id.at_ms < self.retention.users_from_ms {
             entry.erase_user();
@@ -134,7 +134,7 @@ impl Store {
     }
 
     /// Adds the content of a file. The hour counts as saved only if the file has exactly what is kept.
-    pub fn load(&mut self, hour: Hour, file: Loaded) {
+    pub(super) fn load(&mut self, hour: Hour, file: Loaded) {
         let digest: u64 = file.entries.iter().map(|it| u64::from(it.digest())).sum();
         file.entries.into_iter().for_each(|entry| self.insert(entry));
         self.dropped += file.damaged_lines;
@@ -145,7 +145,7 @@ impl Store {
     }
 
     /// Erases the subscriber's name from the matching events.
-    pub fn erase_users(&mut self, is_match: impl Fn(&TimelineEvent) -> bool) {
+    pub(crate) fn erase_users(&mut self, is_match: impl Fn(&TimelineEvent) -> bool) {
         for entry in self.events().iter() {
             if entry.event().is_some_and(|event| !event.user.is_empty() && is_match(event)) {
                 let mut entry = Entry::clone(entry);
@@ -155,49 +155,53 @@ impl Store {
         }
     }
 
-    pub fn get(&self, id: EventId) -> Option<&Entry> {
+    pub(super) fn get(&self, id: EventId) -> Option<&Entry> {
         self.entries.get(&id).map(|(entry, _)| &**entry)
     }
 
     /// Returns all entries that are events, the oldest first.
-    pub fn events(&self) -> Arc<[Arc<Entry>]> {
+    pub(super) fn events(&self) -> Arc<[Arc<Entry>]> {
         let all = self.entries.values().map(|(entry, _)| entry);
         let collect = || all.filter(|entry| entry.event().is_some()).cloned().collect();
         self.events.get_or_init(collect).clone()
     }
 
     /// Returns the samples from a time on, each with its start in seconds.
-    pub fn samples(&self, from_s: u64) -> impl Iterator<Item = (u64, Sample)> {
+    pub(super) fn samples(&self, from_s: u64) -> impl Iterator<Item = (u64, Sample)> {
         let entries = self.entries.range(first_id(from_s.saturating_mul(1_000))..);
         entries.filter_map(|(id, (entry, _))| Some((id.at_ms / 1_000, entry.sample()?)))
     }
 
     /// Returns the entries of an hour that follow `after`, with their sizes.
-    pub fn of_hour(&self, hour: Hour, after: Option<EventId>) -> impl Iterator<Item = &(Arc<Entry>, usize)> {
+    pub(crate) fn of_hour(
+        &self,
+        hour: Hour,
+        after: Option<EventId>,
+    ) -> impl Iterator<Item = &(Arc<Entry>, usize)> {
         let start = after.map_or(Included(first_id(hour.0.saturating_mul(HOUR_MS))), Excluded);
         let entries = self.entries.range((start, Unbounded));
         entries.take_while(move |(id, _)| id.hour() == hour).map(|(_, entry)| entry)
     }
 
-    pub fn has_expired(&self, hour: Hour) -> bool {
+    pub(super) fn has_expired(&self, hour: Hour) -> bool {
         hour.0 < self.retention.samples_from_ms / HOUR_MS
     }
 
-    pub fn digests(&self) -> &BTreeMap<Hour, u64> {
+    pub(super) fn digests(&self) -> &BTreeMap<Hour, u64> {
         &self.digests
     }
 
     /// The hours whose files are out of date.
-    pub fn unsaved(&mut self) -> &mut BTreeSet<Hour> {
+    pub(crate) fn unsaved(&mut self) -> &mut BTreeSet<Hour> {
         &mut self.unsaved
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.classes.values().map(|class| class.bytes).sum()
     }
 
     /// Returns how many entries were lost to a limit or to damage since the last call.
-    pub fn take_dropped(&mut self) -> u64 {
+    pub(crate) fn take_dropped(&mut self) -> u64 {
         std::mem::take(&mut self.dropped)
     }
 

@@ -20,14 +20,14 @@ const SAMPLES_MAX: u64 = 1_000;
 
 /// What a query needs from the store, so that the store is not locked while the answer is built.
 #[derive(Debug)]
-pub struct Snapshot {
+pub(super) struct Snapshot {
     entries: Arc<[Arc<Entry>]>,
     samples: Vec<(u64, Sample)>,
 }
 
 /// An event, combined from the records of all members.
 #[derive(Debug)]
-pub struct Shown<'a> {
+pub(crate) struct Shown<'a> {
     at_s: u64,
     until_s: Option<u64>,
     /// The record with the most subscribers.
@@ -35,13 +35,13 @@ pub struct Shown<'a> {
 }
 
 impl Snapshot {
-    pub fn of(store: &Store, query: &TimelineQuery) -> Self {
+    pub(super) fn of(store: &Store, query: &TimelineQuery) -> Self {
         let samples = store.samples(query.since_unix_s / SAMPLE_S * SAMPLE_S);
         let is_wanted = |at_s| query.samples && query.until_unix_s.is_none_or(|until_s| at_s <= until_s);
         Self { entries: store.events(), samples: samples.take_while(|(at_s, _)| is_wanted(*at_s)).collect() }
     }
 
-    pub fn report(&self, now_unix_s: u64, query: &TimelineQuery) -> Result<TimelineReport, ApiError> {
+    pub(super) fn report(&self, now_unix_s: u64, query: &TimelineQuery) -> Result<TimelineReport, ApiError> {
         let until_s = query.until_unix_s.unwrap_or(now_unix_s + CLOCK_AHEAD_MAX_MS / 1_000);
         let mut shown = distinct(&self.entries);
         check(query, &shown).map_err(|text| ApiError::new(ErrorCode::BadRequest, text))?;
@@ -66,7 +66,7 @@ impl Snapshot {
 }
 
 impl<'a> Shown<'a> {
-    pub fn to_event(&self) -> TimelineEvent {
+    pub(crate) fn to_event(&self) -> TimelineEvent {
         TimelineEvent { at_unix_s: self.at_s, until_unix_s: self.until_s, ..self.event.clone() }
     }
 
@@ -79,7 +79,7 @@ impl<'a> Shown<'a> {
 }
 
 /// Merges what several members have recorded, and gives each raised problem its end.
-pub fn distinct(entries: &[Arc<Entry>]) -> Vec<Shown<'_>> {
+pub(super) fn distinct(entries: &[Arc<Entry>]) -> Vec<Shown<'_>> {
     let (mut shown, mut latest) = (Vec::<Shown<'_>>::new(), BTreeMap::<_, usize>::new());
     for event in entries.iter().filter_map(|entry| entry.event()) {
         let (at_s, is_mass) = (event.at_unix_s, event.is(MassDisconnect));

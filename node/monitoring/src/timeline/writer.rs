@@ -24,7 +24,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
-pub enum Command {
+pub(super) enum Command {
     Save,
     Forget(Vec<u8>, Sender<io::Result<()>>),
     Stop { is_clean: bool, done: Sender<()> },
@@ -39,7 +39,7 @@ struct Writer<'a> {
     unread: Option<Vec<Hour>>,
 }
 
-pub fn run(timeline: &Timeline, started_ms: u64, table_version: u32, commands: &Receiver<Command>) {
+pub(super) fn run(timeline: &Timeline, started_ms: u64, table_version: u32, commands: &Receiver<Command>) {
     // The writer outlives a restart, which must not be recorded as a start of the node.
     let mut writer = None;
     Task::optional("timeline").run(|| {

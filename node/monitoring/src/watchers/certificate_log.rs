@@ -13,7 +13,7 @@ const LOG_TARGET: &str = "holdfast::watchers::certificate";
 const INTERVAL: Duration = Duration::from_secs(86_400);
 
 /// Checks the certificate's expiry once a day. Spawn it as a task.
-pub async fn run(config: Arc<ArcSwap<Config>>) {
+pub(crate) async fn run(config: Arc<ArcSwap<Config>>) {
     let mut ticks = tokio::time::interval(INTERVAL);
     loop {
         ticks.tick().await;

@@ -41,7 +41,7 @@ pub async fn run(shared: Arc<NodeHandles>) {
 }
 
 /// Sends the digests of this member's configuration until its task is aborted.
-pub async fn send_config_digests(common: RuntimeHandles) {
+pub(crate) async fn send_config_digests(common: RuntimeHandles) {
     let Some(members) = &common.members else { return };
     loop {
         let config = common.config.load_full();

@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const TICKS_PER_CHECK: u32 = 10;
 
 /// Updates the tunnels' IPsec channels periodically. Spawn it as a task.
-pub async fn run(shared: Arc<NodeHandles>) {
+pub(crate) async fn run(shared: Arc<NodeHandles>) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut seen, mut successors) = (Arc::default(), HashMap::new());

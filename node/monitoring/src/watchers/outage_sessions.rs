@@ -20,7 +20,7 @@ const RECORDS_PER_QUERY: usize = 4_096;
 const WITHDRAWN_PER_ROUND: usize = 50;
 
 /// Runs until the node stops. Spawn it as a task.
-pub async fn run(shared: Arc<NodeHandles>) {
+pub(crate) async fn run(shared: Arc<NodeHandles>) {
     let mut recovery = Recovery::default();
     loop {
         tokio::time::sleep(Recovery::ROUND).await;

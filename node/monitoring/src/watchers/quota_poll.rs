@@ -7,7 +7,7 @@ use holdfast_control::engine::quotas;
 use holdfast_io::tasks;
 
 /// Runs until the node stops. Spawn it as a task.
-pub async fn run(shared: Arc<NodeHandles>) {
+pub(crate) async fn run(shared: Arc<NodeHandles>) {
     loop {
         shared.directory.quotas().wait_for_any().await;
         let shared = shared.clone();

@@ -32,7 +32,7 @@ const GRACE_POLLS: u32 = 10;
 const REMINDER_POLLS: u32 = 600;
 
 /// The warning for a process that has no permission to query BIRD.
-pub const BIRD_PERMISSION_WARNING: &str = "no permission to open BIRD's control socket, so this node cannot tell which \
+pub(crate) const BIRD_PERMISSION_WARNING: &str = "no permission to open BIRD's control socket, so this node cannot tell which \
                              routers are up; add SupplementaryGroups=bird to the systemd unit, or set \
                              [anycast] bird_socket if the socket has a different path";
 
@@ -350,7 +350,7 @@ impl NotAnnouncedReason {
 }
 
 /// Logs this node's problems, and repeats the warnings while they last. Spawn it as a task.
-pub async fn log_problems(sources: ReadinessSources) {
+pub(crate) async fn log_problems(sources: ReadinessSources) {
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut reporter = ProblemLogSchedule::default();

@@ -29,7 +29,7 @@ impl Report for SilentRadius {
 }
 
 /// Runs until the node stops. Spawn it as a task.
-pub async fn run(shared: Arc<NodeHandles>) {
+pub(crate) async fn run(shared: Arc<NodeHandles>) {
     loop {
         let config = shared.config.load_full();
         let (me, has_accounts) =

@@ -49,7 +49,7 @@ struct TrunkMonitor {
 }
 
 /// Checks the trunks periodically. Spawn it as a task.
-pub async fn run(common: RuntimeHandles) {
+pub(crate) async fn run(common: RuntimeHandles) {
     let mut watch = TrunkMonitor::default();
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

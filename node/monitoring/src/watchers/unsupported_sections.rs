@@ -19,7 +19,7 @@ const LOG_TARGET: &str = "holdfast::watchers::too_early";
 const STARTUP_DELAY: Duration = Duration::from_secs(30);
 
 /// Checks the configuration once, shortly after startup. Spawn it as a task.
-pub async fn check_after_startup(common: RuntimeHandles) {
+pub(crate) async fn check_after_startup(common: RuntimeHandles) {
     tokio::time::sleep(STARTUP_DELAY).await;
     warn(&common, &common.config.load());
 }

@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Keeps the membership in line with the configuration. Spawn it as a task.
-pub async fn reconcile_membership(shared: Arc<NodeHandles>) {
+pub(crate) async fn reconcile_membership(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     if !shared.config.load().is_automatic() {
         return;

@@ -36,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const ROUND_PAUSE: Duration = Duration::from_secs(3);
 
 /// Executes a cluster command, and returns the resulting cluster status.
-pub async fn execute(
+pub(crate) async fn execute(
     shared: &NodeHandles,
     process: &ProcessState,
     order: ClusterOperation,
@@ -132,7 +132,7 @@ fn ineligible_members(shared: &NodeHandles, members: &Members) -> Vec<Condition>
 }
 
 /// Revokes a certificate on all members.
-pub async fn revoke(
+pub(crate) async fn revoke(
     shared: &NodeHandles,
     process: &ProcessState,
     certificate: &str,

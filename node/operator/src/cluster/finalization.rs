@@ -170,7 +170,7 @@ pub fn is_upgrade_pending(data_dir: &Path) -> bool {
 }
 
 /// Runs the countdown until the upgrade is finalized. Spawn it as a task.
-pub async fn run_countdown(all: Arc<MemberRpc>) {
+pub(crate) async fn run_countdown(all: Arc<MemberRpc>) {
     let (shared, this) = (&all.backend.shared, &all.backend.process.finalization);
     let published = shared.table.published();
     let directory = || shared.config.load().node.data_dir.clone();

@@ -5,7 +5,7 @@
 //! owner to the table ([`holdfast_lns::handover_timing`] decides when). The node that received the command asks
 //! the owner and watches the table, and moves the groups itself if the owner is dead or too slow.
 
-pub mod failback_driver;
+pub(crate) mod failback_driver;
 mod when_stopping_or_unfit;
 
 use std::cell::LazyCell;
@@ -31,7 +31,8 @@ use tokio::time::{Instant, sleep};
 
 use super::add_and_remove;
 use super::drain_and_rebalance::{propose, shares};
-pub use when_stopping_or_unfit::{hand_over_all_groups, hand_over_while_unfit};
+pub use when_stopping_or_unfit::hand_over_all_groups;
+pub(crate) use when_stopping_or_unfit::hand_over_while_unfit;
 
 const LOG_TARGET: &str = "holdfast::operator::handover";
 
@@ -77,7 +78,7 @@ async fn serve_requests(shared: &Arc<NodeHandles>, requests: &mut Receiver<Hando
 ///
 /// The node `drained` also gives up the leadership. If a group planned for `must_have` goes to another node,
 /// it is moved again, because some members may not have learned yet that `must_have` is serving.
-pub async fn transfer_groups(
+pub(crate) async fn transfer_groups(
     shared: &NodeHandles,
     members: &Members,
     moves: BTreeMap<NodeId, Vec<u32>>,
@@ -136,7 +137,7 @@ pub async fn transfer_groups(
 }
 
 /// Returns a warning if a drained node owns groups again, because of another command or a failover.
-pub fn drain_undone_warning(status: &ClusterStatus, order: ClusterOperation) -> Option<String> {
+pub(crate) fn drain_undone_warning(status: &ClusterStatus, order: ClusterOperation) -> Option<String> {
     let ClusterOperation::Drain { node } = order else {
         return None;
     };

@@ -35,7 +35,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Executes a command on the leader, which may be this node. Returns the number of groups moved.
-pub async fn execute_on_leader(
+pub(crate) async fn execute_on_leader(
     shared: &NodeHandles,
     members: &Members,
     order: ClusterOperation,
@@ -61,7 +61,7 @@ pub async fn execute_on_leader(
 }
 
 /// Executes the commands that other nodes forward to this one. Spawn it as a task.
-pub async fn serve(shared: Arc<NodeHandles>) {
+pub(crate) async fn serve(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     let Some(mut inbox) = members.leader_orders().inbox() else {
         return;

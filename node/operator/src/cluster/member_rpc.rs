@@ -108,7 +108,7 @@ impl MemberRpc {
 
     /// Periodically refreshes the start times of this node's problems, and reports the problems to the other
     /// members. Spawn it as a task.
-    pub async fn keep_reporting(self: Arc<Self>) {
+    pub(crate) async fn keep_reporting(self: Arc<Self>) {
         let NodeBackend { shared, process, .. } = &*self.backend;
         loop {
             let (_, mut own) = status_warnings::node_conditions(shared, process);

@@ -24,7 +24,7 @@ const FULL_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reports this node's trunk state and learned MAC addresses, and applies those that other members report.
 /// Spawn it as a task.
-pub async fn report(shared: Arc<NodeHandles>) {
+pub(crate) async fn report(shared: Arc<NodeHandles>) {
     let (mut reported, mut repeat_at) = (Default::default(), Duration::ZERO);
     loop {
         sleep(POLL_INTERVAL).await;
@@ -68,7 +68,7 @@ pub async fn report(shared: Arc<NodeHandles>) {
 }
 
 /// Hands over the groups whose pseudowires another member can serve better. Spawn it as a task.
-pub async fn hand_over(shared: Arc<NodeHandles>) {
+pub(crate) async fn hand_over(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     loop {
         sleep(POLL_INTERVAL).await;

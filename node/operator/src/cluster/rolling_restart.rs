@@ -14,15 +14,16 @@ use tokio::time::Instant;
 
 use super::leader_commands;
 use crate::commands::shutdown;
+pub use failback_after_restart::expect_share;
 use failback_after_restart::write_marker_file;
-pub use failback_after_restart::{expect_share, take_share, take_share_after_restart};
+pub(crate) use failback_after_restart::{take_share, take_share_after_restart};
 
 /// How long to wait for the leader. A leader that does not reply in time runs an older release, or is losing
 /// the leadership.
 const LEADER_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Acquires the restart lock for this node. The error explains what the node must wait for.
-pub async fn acquire_lock(shared: &NodeHandles, members: &Members) -> Result<(), ApiError> {
+pub(crate) async fn acquire_lock(shared: &NodeHandles, members: &Members) -> Result<(), ApiError> {
     let me = shared.config.load().node.id;
     let not_yet = |text: String| ApiError::new(ErrorCode::NotYet, text);
     if members.is_removed(me) {
@@ -78,7 +79,7 @@ pub(crate) async fn acquire_lock_from_leader(
 }
 
 /// Grants the restart lock to `node`, or returns the reason to wait. This normally runs on the leader.
-pub fn grant_lock(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<(), ApiError> {
+pub(crate) fn grant_lock(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<(), ApiError> {
     let term = shared.table.published().status().term;
     let decision = members.take_turn(node, term, clock::since_boot());
     decision.map_err(|text| ApiError::new(ErrorCode::NotYet, text))

@@ -29,7 +29,7 @@ use member_warnings::{local_conditions, member_conditions};
 const ALIVE: &str = "alive";
 
 /// Builds the cluster status report.
-pub async fn show(
+pub(crate) async fn show(
     shared: &NodeHandles,
     members: &Members,
     process: &ProcessState,

@@ -25,7 +25,7 @@ const CONFIG_AGREEMENT_TIMEOUT: Duration = Duration::from_secs(180);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Applies role changes for as long as the node runs. Spawn it as a task.
-pub async fn follow_role_changes(shared: Arc<NodeHandles>) {
+pub(crate) async fn follow_role_changes(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     let node = shared.config.load().node.id;
     let mut was_witness = members.is_witness(node);

@@ -13,7 +13,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(50);
 
 /// Waits until the table and its indexes have every change that the cluster has committed by now. Returns `false`
 /// if that is not confirmed by the deadline.
-pub async fn wait(table: &TableHandle, deadline: Instant) -> bool {
+pub(crate) async fn wait(table: &TableHandle, deadline: Instant) -> bool {
     let confirmed = async {
         let (mut read, mut is_done) = (table.steer(Replica::begin_read).await?, false);
         let mut interval = POLL_INTERVAL_MIN;

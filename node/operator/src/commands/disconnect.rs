@@ -31,7 +31,7 @@ const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Lets this node's table catch up if it lacks the target, whose ID may come from another node.
-pub async fn wait_if_unknown(shared: &NodeHandles, target: TunnelOrSessionId) {
+pub(crate) async fn wait_if_unknown(shared: &NodeHandles, target: TunnelOrSessionId) {
     let is_known = match target {
         TunnelOrSessionId::Tunnel(tunnel) => shared.directory.tunnel(tunnel).is_some(),
         TunnelOrSessionId::Session(tunnel, session) => shared.directory.session(tunnel, session).is_some(),
@@ -46,7 +46,7 @@ pub async fn wait_if_unknown(shared: &NodeHandles, target: TunnelOrSessionId) {
 ///
 /// # Errors
 /// The owner did not act in time.
-pub async fn execute(shared: &NodeHandles, target: TunnelOrSessionId) -> Result<(), ApiError> {
+pub(crate) async fn execute(shared: &NodeHandles, target: TunnelOrSessionId) -> Result<(), ApiError> {
     let (tunnel, session) = match target {
         TunnelOrSessionId::Tunnel(tunnel) => (tunnel, None),
         TunnelOrSessionId::Session(tunnel, session) => (tunnel, Some(session)),

@@ -25,7 +25,7 @@ use holdfast_telemetry::metrics::Counter;
 
 pub use self::all_members::reload_members;
 pub(crate) use self::all_members::{Fingerprint, validate};
-pub use self::pending::ReloadState;
+pub(crate) use self::pending::ReloadState;
 pub(crate) use self::pending::{conditions, watch_bird};
 use self::plan::Plan;
 pub(crate) use self::plan::check_file;

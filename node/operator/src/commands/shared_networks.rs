@@ -47,7 +47,7 @@ pub struct SharedNetworkSync {
 
 /// Stores the shared networks in the table, or copies them from the other members until that is possible.
 /// Spawn it as a task.
-pub async fn sync_shared_networks(all: Arc<MemberRpc>) {
+pub(crate) async fn sync_shared_networks(all: Arc<MemberRpc>) {
     let shared = &all.backend.shared;
     all.backend.process.netmasks.members.get_or_init(|| Arc::downgrade(&all));
     while !can_store(shared) {

@@ -13,7 +13,7 @@ pub const ALREADY_STOPPING: &str = "the node is already stopping";
 
 /// Like [`check`], but a frozen member first tells the others. Each of them could otherwise stop at the same moment,
 /// and rely on this one.
-pub async fn announce_and_check(common: &RuntimeHandles) -> Result<(), ApiError> {
+pub(crate) async fn announce_and_check(common: &RuntimeHandles) -> Result<(), ApiError> {
     check(common)?;
     let frozen = common.members.as_ref().filter(|_| common.table.published().frozen().is_some());
     let Some(members) = frozen else { return Ok(()) };

@@ -26,7 +26,7 @@ struct AddressHolderSearch {
 }
 
 /// Searches the current sessions and the history, optionally of some realms only. Blocks.
-pub fn find(
+pub(crate) fn find(
     shared: &NodeHandles,
     history: &HistoryReader,
     (address, vrf): (IpAddr, Option<String>),

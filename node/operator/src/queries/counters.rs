@@ -18,7 +18,7 @@ const INDEX_OVERFLOWS: &str = "Address blocks that did not fit into the fast pat
      stay on the fast path, and need more CPU time.";
 
 /// Returns all counters. The function is long because it is mostly a table.
-pub fn rows(common: &RuntimeHandles, filters: &Filters) -> Vec<CounterRow> {
+pub(crate) fn rows(common: &RuntimeHandles, filters: &Filters) -> Vec<CounterRow> {
     let mut rows = common.metrics.counters();
     rows.extend(holdfast_telemetry::logging::counters());
     rows.extend(filters.counters());

@@ -15,7 +15,7 @@ const NON_SLOW_PATH_OUTCOMES: [&str; 4] = ["fast", "not_ours", "rate_up", "rate_
 const REASONS_SHOWN: usize = 3;
 
 /// Builds the fast path's status. Returns `None` if the fast path is not enabled.
-pub fn build_status(
+pub(crate) fn build_status(
     dataplane: &Dataplane,
     keeper_sync: Option<&KeeperDescriptorSync>,
 ) -> Option<FastPathStatus> {
@@ -60,7 +60,7 @@ pub fn build_status(
 }
 
 /// Returns a warning for each NIC that lacks transmit queues.
-pub fn warnings(dataplane: &Dataplane) -> Vec<String> {
+pub(crate) fn warnings(dataplane: &Dataplane) -> Vec<String> {
     match dataplane.fast_path() {
         Some(Ok(fast)) => fast.queue_warnings(),
         _ => Vec::new(),

@@ -9,7 +9,7 @@ use holdfast_runtime::table::forwarding::ipsec_transport_node::HOLDER_GROUP;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
 /// Returns this node's IPsec status, or `None` if neither the configuration nor a tunnel uses IPsec.
-pub fn status(shared: &NodeHandles) -> Option<IpsecStatus> {
+pub(crate) fn status(shared: &NodeHandles) -> Option<IpsecStatus> {
     let (config, view) = (shared.config.load(), shared.ipsec.view());
     let tunnels = [Mode::Transport, Mode::Routed].map(|mode| shared.directory.ipsec_tunnels(mode)).concat();
     let states = tunnels.iter().filter_map(|(id, facts)| describe(shared, &view, *id, facts));
@@ -25,7 +25,7 @@ pub fn status(shared: &NodeHandles) -> Option<IpsecStatus> {
 }
 
 /// Returns the problems that prevent this node from serving peers with IPsec.
-pub fn warnings(shared: &NodeHandles) -> Vec<String> {
+pub(crate) fn warnings(shared: &NodeHandles) -> Vec<String> {
     let config = shared.config.load();
     if config.is_witness() {
         return Vec::new();
@@ -39,7 +39,7 @@ pub fn warnings(shared: &NodeHandles) -> Vec<String> {
 }
 
 /// A tunnel's IPsec state on this node. `None` for a plain tunnel.
-pub fn of_tunnel(shared: &NodeHandles, id: TunnelId) -> Option<TunnelIpsec> {
+pub(crate) fn of_tunnel(shared: &NodeHandles, id: TunnelId) -> Option<TunnelIpsec> {
     describe(shared, &shared.ipsec.view(), id, &shared.directory.tunnel(id)?)
 }
 

@@ -28,7 +28,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout_at};
 
-pub use drop_sampling::sample_drops;
+pub(crate) use drop_sampling::sample_drops;
 
 /// The maximum number of sessions in one query.
 pub(crate) const SESSIONS_MAX: usize = 20;
@@ -57,7 +57,7 @@ pub(crate) fn unpack_ids(ids: u32) -> Option<SessionIds> {
 }
 
 /// Handles the queries of other members. Spawn it as a task.
-pub async fn serve(shared: Arc<NodeHandles>) {
+pub(crate) async fn serve(shared: Arc<NodeHandles>) {
     let inbox = shared.members.as_ref().and_then(|members| members.inquiries().inbox());
     let Some(mut inbox) = inbox else { return };
     while Task::optional("diagnosis").must_restart(answer_queries(&shared, &mut inbox)).await {}

@@ -69,7 +69,7 @@ impl NodeBackend {
             all.extend(self.process.problems.reported(clock::since_boot(), &cluster.nodes));
         }
         let (sites, wires) = (self.sites().await?, self.pseudowires().await?);
-        all.extend(status_warnings::known_link_conditions(&self.process, &sites, &wires));
+        all.extend(status_warnings::link_conditions(&self.process, &sites, &wires));
         all.sort_by_key(|cond| Reverse(cond.since_unix_s));
         self.process.problems.latest.send_replace(all.clone());
         Ok(all)
@@ -82,7 +82,7 @@ impl NodeBackend {
 }
 
 /// Checks for problems even if no operator asks, and records the changes in the timeline. Spawn it as a task.
-pub async fn keep_checking(backend: Arc<NodeBackend>) {
+pub(crate) async fn keep_checking(backend: Arc<NodeBackend>) {
     let check_lacs = async {
         loop {
             sleep(LAC_INTERVAL).await;

@@ -14,14 +14,18 @@ use holdfast_runtime::table::indexes::pseudowires::{PseudowireState, TrunkFaults
 use holdfast_telemetry::names;
 
 /// Returns the status of all pseudowires, in the order of the configuration.
-pub fn all(shared: &NodeHandles, checkpoint: &CounterCheckpoint, elapsed_ms: u64) -> Vec<EthernetInfo> {
+pub(crate) fn all(
+    shared: &NodeHandles,
+    checkpoint: &CounterCheckpoint,
+    elapsed_ms: u64,
+) -> Vec<EthernetInfo> {
     let config = shared.config.load();
     config.pseudowires.iter().map(|wire| info(shared, checkpoint, &config, wire, elapsed_ms)).collect()
 }
 
 /// Returns a warning for `holdfast status` about each trunk (a pseudowire's local interface) that this node
 /// cannot use.
-pub fn warnings(shared: &NodeHandles) -> Vec<String> {
+pub(crate) fn warnings(shared: &NodeHandles) -> Vec<String> {
     let view = shared.directory.circuits().trunks().unwrap_or_default();
     let faults = view.own.0.iter().filter_map(|(name, faults)| Some((name, faults.first_key_value()?)));
     let text = |(name, (vlan, why)): (_, (&u16, _))| match *vlan {
@@ -32,7 +36,7 @@ pub fn warnings(shared: &NodeHandles) -> Vec<String> {
 }
 
 /// Returns the status of one pseudowire.
-pub fn info(
+pub(crate) fn info(
     shared: &NodeHandles,
     checkpoint: &CounterCheckpoint,
     config: &Config,

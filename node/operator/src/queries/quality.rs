@@ -1,10 +1,10 @@
 //! Answers the requests for the loss, latency and throughput of subscriber lines and LACs. Each has a time
 //! *series* of *bins*, and a bin holds the measurements of 100 seconds or one hour.
 
-pub mod evidence;
+pub(crate) mod evidence;
 mod lac_parties;
 pub(crate) mod silent_lacs;
-pub mod streaks;
+pub(crate) mod streaks;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ const EXPORTED_MAX: usize = 100;
 const WORST_MAX: usize = 10;
 
 /// The loss and latency by which a session is ranked, and its tunnel and session IDs packed into 32 bits.
-pub type SessionQualityRank = ((u32, u32), u32);
+pub(crate) type SessionQualityRank = ((u32, u32), u32);
 
 /// A connected LAC.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ struct ConnectedLac {
 }
 
 /// The series of a line or a LAC.
-pub async fn series(
+pub(crate) async fn series(
     shared: &NodeHandles,
     quality: &Arc<LineQualityHandle>,
     of: QualityQueryTarget,
@@ -105,7 +105,10 @@ pub async fn series(
 }
 
 /// The sessions of a LAC with the highest loss and latency among those that this node probes.
-pub fn worst_local_lines(shared: &NodeHandles, name: &str) -> Result<Vec<SessionQualityRank>, ApiError> {
+pub(crate) fn worst_local_lines(
+    shared: &NodeHandles,
+    name: &str,
+) -> Result<Vec<SessionQualityRank>, ApiError> {
     let (tunnels, mut lines) = (resolve_lac(shared, name)?.1, Vec::new());
     shared.directory.for_each_session(|ids, facts| {
         if tunnels.contains(&ids.0) {
@@ -121,7 +124,7 @@ pub fn worst_local_lines(shared: &NodeHandles, name: &str) -> Result<Vec<Session
 
 /// Selects the worst of the lines that the members have reported, and adds the same measurements that `why`
 /// shows.
-pub async fn worst(
+pub(crate) async fn worst(
     shared: &NodeHandles,
     quality: &Arc<LineQualityHandle>,
     mut named: Vec<SessionQualityRank>,
@@ -154,7 +157,7 @@ pub async fn worst(
 }
 
 /// Returns the series of a user, and whether some were omitted because of the limit.
-pub async fn export(quality: &Arc<LineQualityHandle>, user: &[u8]) -> (Vec<SeriesReport>, bool) {
+pub(crate) async fn export(quality: &Arc<LineQualityHandle>, user: &[u8]) -> (Vec<SeriesReport>, bool) {
     let (mut reports, mut has_more) = (Vec::new(), false);
     for width in [BinWidth::Fine, BinWidth::Hour] {
         let range = SeriesKeyRange { keys: SeriesKey::of_user(user), most: EXPORTED_MAX + 1 };
@@ -167,7 +170,7 @@ pub async fn export(quality: &Arc<LineQualityHandle>, user: &[u8]) -> (Vec<Serie
 }
 
 /// Returns the connected LACs with their recent measurements.
-pub async fn lacs(shared: &NodeHandles, quality: &Arc<LineQualityHandle>) -> Vec<LacInfo> {
+pub(crate) async fn lacs(shared: &NodeHandles, quality: &Arc<LineQualityHandle>) -> Vec<LacInfo> {
     let range = SeriesKeyRange { keys: SeriesKey::LACS, most: u16::MAX.into() };
     let (found, now) = (quality.query(range, BinWidth::Fine, RECENT_S).await, clock::unix().as_secs());
     let sessions = sessions_by_tunnel(shared);
@@ -202,7 +205,7 @@ pub async fn lacs(shared: &NodeHandles, quality: &Arc<LineQualityHandle>) -> Vec
 
 /// Adds the per-LAC metrics. Each node reports only what it has forwarded and measured. Every LAC profile has
 /// its series even before it has traffic.
-pub fn metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, quality: &LineQualityHandle) {
+pub(crate) fn metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, quality: &LineQualityHandle) {
     let mut all = quality.totals();
     for lac in &shared.config.load().lacs {
         all.entry(lac.name.as_str().into()).or_default();

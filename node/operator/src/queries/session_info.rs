@@ -24,7 +24,7 @@ use holdfast_telemetry::names;
 
 /// Builds the report on a session. `now_ms` and `elapsed_ms` are the session table's two replicated clocks:
 /// the first gives the call's age, the second how long it has been connected.
-pub fn build(
+pub(crate) fn build(
     shared: &NodeHandles,
     checkpoint: &CounterCheckpoint,
     ids: SessionIds,

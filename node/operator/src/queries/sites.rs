@@ -10,13 +10,13 @@ use holdfast_management::api::SiteInfo;
 use holdfast_management::support::disconnect_reasons;
 
 /// Returns the status of all sites, in the order of the configuration.
-pub fn list(shared: &NodeHandles, elapsed_ms: u64) -> Vec<SiteInfo> {
+pub(crate) fn list(shared: &NodeHandles, elapsed_ms: u64) -> Vec<SiteInfo> {
     let (config, callable) = (shared.config.load(), OutgoingCallTunnels::default());
     config.sites.iter().map(|site| info(shared, site, &callable, elapsed_ms)).collect()
 }
 
 /// Returns whether the site is connected, regardless of which end dialled.
-pub fn is_connected(info: &SiteInfo) -> bool {
+pub(crate) fn is_connected(info: &SiteInfo) -> bool {
     matches!(info.state.as_str(), "up" | "called")
 }
 

@@ -11,9 +11,7 @@ use std::collections::BTreeMap;
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{
-    Condition, ConditionCode as Code, EthernetInfo, LacInfo, RadiusStatus, SiteInfo,
-};
+use holdfast_management::api::{Condition, ConditionCode as Code, EthernetInfo, RadiusStatus, SiteInfo};
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_monitoring::watchers::{fitness_poll, removed_members, ride_through_status, thread_health};
 use holdfast_service::human;
@@ -28,7 +26,7 @@ use pool_nearly_full::pool_conditions;
 
 /// A category of problems that is always checked together, so that a problem missing from a check has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ProblemScope {
+pub(crate) enum ProblemScope {
     Node,
     Cluster,
     Links,
@@ -42,7 +40,7 @@ type StartTimeByProblem = BTreeMap<(u64, String, String), u64>;
 
 impl ProblemStartTimes {
     /// Sets the start time of each condition, and forgets the scope's conditions that have ended.
-    pub fn stamp(&self, scope: ProblemScope, conditions: &mut [Condition]) {
+    pub(crate) fn stamp(&self, scope: ProblemScope, conditions: &mut [Condition]) {
         self.stamp_at(clock::unix().as_secs(), scope, conditions);
     }
 
@@ -57,7 +55,7 @@ impl ProblemStartTimes {
 }
 
 /// Returns the warning texts of `holdfast status`, and all conditions of this node.
-pub fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<String>, Vec<Condition>) {
+pub(crate) fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<String>, Vec<Condition>) {
     let config = shared.config.load();
     let mut all = warnings(shared, process);
     let outages = process.history.outages().outages();
@@ -78,26 +76,15 @@ pub fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<Str
 }
 
 /// Returns warnings if no supervisor or watch process would detect that this process has exited or frozen.
-pub fn supervision_conditions(process: &ProcessState) -> impl Iterator<Item = Condition> + use<> {
+pub(crate) fn supervision_conditions(process: &ProcessState) -> impl Iterator<Item = Condition> + use<> {
     let unwatched =
         thread_health::missing_watch_warning(&process.pulses).map(|text| Code::Unwatched.with(text));
     let unsupervised = process.unsupervised().map(|text| Code::Unsupervised.with(text));
     unsupervised.into_iter().chain(unwatched)
 }
 
-/// Returns the conditions of LACs, sites and pseudowires.
-pub fn link_conditions(
-    process: &ProcessState,
-    lacs: &[LacInfo],
-    sites: &[SiteInfo],
-    wires: &[EthernetInfo],
-) -> Vec<Condition> {
-    check_lac_loss(process, lacs);
-    known_link_conditions(process, sites, wires)
-}
-
-/// As [`link_conditions`], with the loss of LACs as of its last check.
-pub(crate) fn known_link_conditions(
+/// Returns the conditions of LACs, sites and pseudowires, with the loss of LACs as of its last check.
+pub(crate) fn link_conditions(
     process: &ProcessState,
     sites: &[SiteInfo],
     wires: &[EthernetInfo],

@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Starts a trace. It ends after `time`, or when the receiver is dropped.
-pub fn begin(
+pub(crate) fn begin(
     shared: &Arc<NodeHandles>,
     query: &str,
     time: Duration,
@@ -126,7 +126,7 @@ async fn request_from_members(shared: &NodeHandles, number: u64, query: &str, wi
 }
 
 /// Sends trace lines to the members on which the traces were started. Spawn it as a task.
-pub async fn serve(shared: Arc<NodeHandles>) {
+pub(crate) async fn serve(shared: Arc<NodeHandles>) {
     let (Some(members), Some(mut outbox)) = (&shared.members, shared.table.published().tracer.outbox())
     else {
         return;
@@ -141,7 +141,7 @@ pub async fn serve(shared: Arc<NodeHandles>) {
 
 /// Selects the sessions whose packets the packet threads copy, and adds the copies to the traces. Spawn it as
 /// a task.
-pub async fn serve_packets(shared: Arc<NodeHandles>) {
+pub(crate) async fn serve_packets(shared: Arc<NodeHandles>) {
     let Some(mut copies) = shared.dataplane.tap().copies() else { return };
     while Task::optional("trace-packets").must_restart(trace_copies(&shared, &mut copies)).await {}
 }

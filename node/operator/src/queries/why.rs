@@ -35,7 +35,7 @@ use super::subscriber_grouping::{self, MatchedCall};
 use super::{diagnosis, session_info, sites};
 use crate::backend::ProcessState;
 use export_and_forget::of_user;
-pub use export_and_forget::{export, forget};
+pub(crate) use export_and_forget::{export, forget};
 
 /// Parses an operator's search text.
 pub(crate) fn parse_search_text(query: &str) -> Result<SubscriberQuery, ApiError> {
@@ -44,7 +44,7 @@ pub(crate) fn parse_search_text(query: &str) -> Result<SubscriberQuery, ApiError
 
 /// Builds the report for `why`: searches the current sessions and the history, and adds all nodes' diagnosis
 /// of the sessions.
-pub async fn build_report(
+pub(crate) async fn build_report(
     shared: &Arc<NodeHandles>,
     process: &Arc<ProcessState>,
     text: &str,
@@ -78,7 +78,7 @@ pub(crate) async fn find_connecting_calls(
 }
 
 /// Which subscriber had an address at a time.
-pub async fn holder(
+pub(crate) async fn holder(
     shared: &Arc<NodeHandles>,
     process: &Arc<ProcessState>,
     address: (IpAddr, Option<String>),
@@ -294,7 +294,7 @@ fn reachability_warnings(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<
 }
 
 /// One session by its IDs, or the sessions that match best. A single session comes with its diagnosis.
-pub async fn find(
+pub(crate) async fn find(
     shared: &Arc<NodeHandles>,
     process: &Arc<ProcessState>,
     text: &str,

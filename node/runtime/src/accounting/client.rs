@@ -24,7 +24,7 @@ pub enum AccountingOutcome {
 }
 
 /// A future that resolves to the outcome of a request.
-pub type AccountingFuture = Pin<Box<dyn Future<Output = AccountingOutcome> + Send>>;
+pub(crate) type AccountingFuture = Pin<Box<dyn Future<Output = AccountingOutcome> + Send>>;
 
 /// The RADIUS client as used by accounting. All methods reflect the current configuration.
 pub trait AccountingClient: Send + Sync + 'static {

@@ -303,7 +303,7 @@ impl CounterCheckpoint {
     }
 
     /// Returns the session's traffic that this node has counted, including earlier processes.
-    pub fn own_totals(&self, ids: SessionIds, acct_session_id: &str) -> TrafficTotals {
+    pub(crate) fn own_totals(&self, ids: SessionIds, acct_session_id: &str) -> TrafficTotals {
         self.reports.count_own(acct_session_id, self.counted(ids, acct_session_id))
     }
 

@@ -53,7 +53,7 @@ impl DirectAccountingClient {
     }
 
     /// Creates a second client, with its own token range, for the requests at shutdown.
-    pub fn for_the_end(config: Arc<ArcSwap<Config>>, radius: Arc<RadiusHandle>) -> Self {
+    pub(crate) fn for_the_end(config: Arc<ArcSwap<Config>>, radius: Arc<RadiusHandle>) -> Self {
         Self { config, radius, directory: None, next_token: AtomicU64::new(FIRST_SHUTDOWN_TOKEN) }
     }
 

@@ -71,7 +71,7 @@ impl OutboxPage {
 }
 
 /// Stop records as the table has them, by sequence number.
-pub type StoredStops = BTreeMap<u64, Arc<Owed>>;
+pub(crate) type StoredStops = BTreeMap<u64, Arc<Owed>>;
 
 /// Reads those of these Stops that are still in the outbox.
 pub fn read_stops(table: &Table, sequences: &[u64]) -> StoredStops {

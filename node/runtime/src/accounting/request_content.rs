@@ -46,7 +46,7 @@ pub(super) fn build(
     {
         return Err(AccountingOutcome::Cancelled);
     }
-    record::build_in_vrf(&nas, request, vrf.as_ref().map(|vrf| vrf.name.as_str()))
+    record::build_accounting_request(&nas, request, vrf.as_ref().map(|vrf| vrf.name.as_str()))
         .map_err(AccountingOutcome::Impossible)
 }
 

@@ -19,14 +19,14 @@ use socket2::Socket;
 use super::descriptors::DescriptorSet;
 
 /// The keeper's socket name. There is one keeper per network namespace.
-pub const NAME: &str = "holdfast-keeper";
+pub(super) const NAME: &str = "holdfast-keeper";
 
-pub const SHOW: &str = "show";
-pub const KEEP: &str = "keep";
-pub const END: &str = "end";
-pub const DONE: &str = "done";
-pub const ATTENDED: &str = "attended";
-pub const TAKEN: &str = "taken";
+pub(crate) const SHOW: &str = "show";
+pub(crate) const KEEP: &str = "keep";
+pub(super) const END: &str = "end";
+pub(crate) const DONE: &str = "done";
+pub(crate) const ATTENDED: &str = "attended";
+pub(crate) const TAKEN: &str = "taken";
 
 /// The user that the packaged systemd units run as.
 const SERVICE_USER: &str = "holdfast";
@@ -39,7 +39,7 @@ const DESCRIPTORS_MAX: usize = 16_384;
 
 /// Either end of a connection between a daemon and the keeper.
 #[derive(Debug)]
-pub struct KeeperConnection {
+pub(crate) struct KeeperConnection {
     socket: Socket,
     /// The descriptors received so far, until the keyword completes the message.
     arrived: DescriptorSet,
@@ -55,12 +55,12 @@ impl KeeperConnection {
     /// # Errors
     /// `ConnectionRefused` if there is none; `PermissionDenied` if there is none and a process of another
     /// user listens under the name.
-    pub fn connect(name: &str) -> io::Result<Self> {
+    pub(super) fn connect(name: &str) -> io::Result<Self> {
         Self::from_search(unix_socket::find(name, unix_socket::is_trusted_user))
     }
 
     /// Like [`Self::connect`], but root also reaches the packaged service's keeper, in order to end it.
-    pub fn connect_to_end(name: &str) -> io::Result<Self> {
+    pub(crate) fn connect_to_end(name: &str) -> io::Result<Self> {
         let search = unix_socket::find(name, unix_socket::is_trusted_user);
         if search.found.is_none()
             && !search.other_users.is_empty()
@@ -84,14 +84,14 @@ impl KeeperConnection {
         }
     }
 
-    pub fn from_socket(socket: Socket) -> io::Result<Self> {
+    pub(crate) fn from_socket(socket: Socket) -> io::Result<Self> {
         socket.set_nonblocking(false)?;
         Ok(Self { socket, arrived: DescriptorSet::default(), has_spoken: false, timeout: TIMEOUT })
     }
 
     /// Fails unless the peer runs as root or as this user. Our descriptors give access to subscribers'
     /// packets, so another user must not get them, and we must not use that user's descriptors.
-    pub fn check_user(&self) -> io::Result<()> {
+    pub(super) fn check_user(&self) -> io::Result<()> {
         match unix_socket::peer(&self.socket)? {
             (uid, _) if unix_socket::is_trusted_user(uid) => Ok(()),
             (uid, _) => Err(io::Error::other(format!(
@@ -100,7 +100,7 @@ impl KeeperConnection {
         }
     }
 
-    pub fn send(&self, word: &str, kept: &DescriptorSet) -> io::Result<()> {
+    pub(super) fn send(&self, word: &str, kept: &DescriptorSet) -> io::Result<()> {
         let deadline = Instant::now() + self.timeout;
         let descriptors = kept.0.iter().map(|(label, file)| (label.as_str(), Some(&**file)));
         for (words, descriptor) in descriptors.chain([(word, None)]) {
@@ -112,7 +112,7 @@ impl KeeperConnection {
 
     /// Receives one message, and blocks unless [`Self::is_readable`] is true. Returns the keyword and its
     /// descriptors, or `None` if the keyword has not arrived yet.
-    pub fn receive(&mut self) -> io::Result<Option<(String, DescriptorSet)>> {
+    pub(super) fn receive(&mut self) -> io::Result<Option<(String, DescriptorSet)>> {
         let (words, descriptor) = unix_socket::receive(&self.socket)?;
         let Some(descriptor) = descriptor else {
             self.has_spoken = true;
@@ -128,7 +128,11 @@ impl KeeperConnection {
     }
 
     /// Sends a request and waits for the answer.
-    pub fn request(&mut self, word: &str, kept: &DescriptorSet) -> io::Result<(String, DescriptorSet)> {
+    pub(super) fn request(
+        &mut self,
+        word: &str,
+        kept: &DescriptorSet,
+    ) -> io::Result<(String, DescriptorSet)> {
         let deadline = Instant::now() + self.timeout;
         self.send(word, kept)?;
         loop {
@@ -140,12 +144,12 @@ impl KeeperConnection {
     }
 
     /// Asks the keeper to stop forwarding.
-    pub fn end(mut self) -> io::Result<()> {
+    pub(super) fn end(mut self) -> io::Result<()> {
         self.request(END, &DescriptorSet::default()).map(drop)
     }
 
     /// Returns whether [`Self::receive`] would not block: a message has arrived, or the peer has disconnected.
-    pub fn is_readable(&self) -> bool {
+    pub(crate) fn is_readable(&self) -> bool {
         poll(&mut [PollFd::new(self.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO) == Ok(1)
     }
 }

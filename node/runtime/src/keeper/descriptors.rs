@@ -20,56 +20,56 @@ use crate::traffic::{TrafficTotals, counter_files};
 
 /// The data directory's lock file, opened but not locked. It identifies the node that the descriptors belong
 /// to.
-pub const LOCK: &str = "lock";
+pub(crate) const LOCK: &str = "lock";
 /// A [`super::network_setup::NetworkSetup`] as JSON.
-pub const NETWORK_SETUP: &str = "place";
+pub(crate) const NETWORK_SETUP: &str = "place";
 /// An L2TP socket. The sockets keep the order of their `SO_REUSEPORT` groups.
-pub const SOCKET: &str = "socket";
+pub(crate) const SOCKET: &str = "socket";
 /// The TUN interface of a standalone node.
-pub const TUN: &str = "tun";
+pub(super) const TUN: &str = "tun";
 /// An XDP hook. The label also has the NIC's interface index, and whether the hook is forwarding.
-pub const HOOK: &str = "hook";
+pub(super) const HOOK: &str = "hook";
 /// Marks that the XDP hooks must stay attached after forwarding ends, because closing them would reset the
 /// NICs' links. Older keepers ignore it.
-pub const HOLD: &str = "hold";
+pub(super) const HOLD: &str = "hold";
 /// The lease: a map with the time until which an XDP program may forward. There is one for each process whose
 /// program may still be forwarding.
-pub const LEASE: &str = "lease";
+pub(crate) const LEASE: &str = "lease";
 /// `LEDGER` is the traffic counters in shared memory, and `SLOTS` is the XDP map with each session's fast
 /// path counters. Both labels also have the ID of their process.
-pub const LEDGER: &str = "ledger";
-pub const SLOTS: &str = "slots";
+pub(crate) const LEDGER: &str = "ledger";
+pub(crate) const SLOTS: &str = "slots";
 /// A map in which the program looks up sessions. The next process [disposes](holdfast_io::xdp::dispose_of) of it.
-pub const LOOKUP: &str = "lookup";
+pub(crate) const LOOKUP: &str = "lookup";
 /// A copy of a counter file from before any `LEDGER` in the set started counting. The first such copy is the
 /// daemon's checkpoint file.
-pub const BASE_COUNTERS: &str = "before";
+pub(crate) const BASE_COUNTERS: &str = "before";
 /// The file to which the counter totals are written when forwarding ends.
-pub const TOTALS_FILE: &str = "sums";
+pub(crate) const TOTALS_FILE: &str = "sums";
 
 /// A list of labelled file descriptors.
 #[derive(Clone, Debug, Default)]
-pub struct DescriptorSet(pub Vec<(String, Arc<File>)>);
+pub(crate) struct DescriptorSet(pub Vec<(String, Arc<File>)>);
 
 impl DescriptorSet {
-    pub fn add(&mut self, label: impl Into<String>, descriptor: impl Into<Arc<File>>) {
+    pub(super) fn add(&mut self, label: impl Into<String>, descriptor: impl Into<Arc<File>>) {
         self.0.push((label.into(), descriptor.into()));
     }
 
     /// Adds `text` as an in-memory file.
-    pub fn add_text(&mut self, kind: &str, text: &[u8]) -> io::Result<()> {
+    pub(crate) fn add_text(&mut self, kind: &str, text: &[u8]) -> io::Result<()> {
         let mut file = shared_memory::file(kind)?;
         file.write_all(text)?;
         self.add(kind, file);
         Ok(())
     }
 
-    pub fn add_bpf_link(&mut self, hook: XdpAttachment) {
+    pub(crate) fn add_bpf_link(&mut self, hook: XdpAttachment) {
         self.add(format!("{HOOK} {} {}", hook.card, hook.is_open), hook.link);
     }
 
     /// Makes a keeper of any version hold these descriptors indefinitely. No XDP program reads this lease.
-    pub fn add_endless_lease(&mut self) -> io::Result<()> {
+    pub(crate) fn add_endless_lease(&mut self) -> io::Result<()> {
         self.add_text(LEASE, &u64::MAX.to_ne_bytes())
     }
 
@@ -78,43 +78,43 @@ impl DescriptorSet {
     ///
     /// The attached program keeps its maps alive. Without their descriptors, the next process could not empty
     /// them, and the kernel would free them just when that process announces its routes.
-    pub fn links(&self) -> Self {
+    pub(super) fn links(&self) -> Self {
         let mut links = self.clone();
         links.retain(if self.one(HOLD).is_some() { &[LOCK, NETWORK_SETUP, HOOK, HOLD, LOOKUP] } else { &[] });
         links
     }
 
     /// Returns whether the set has everything that forwarding needs, and not only XDP hooks.
-    pub fn forwards(&self) -> bool {
+    pub(super) fn forwards(&self) -> bool {
         self.one(SOCKET).is_some()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns whether both sets hold the same descriptors with the same labels.
-    pub fn is_same_as(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
         let mut pairs = self.0.iter().zip(&other.0);
         self.0.len() == other.0.len() && pairs.all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
     }
 
     /// Returns the descriptors of one kind, each with the rest of its label.
-    pub fn all(&self, kind: &'static str) -> impl Iterator<Item = (&str, &Arc<File>)> {
+    pub(super) fn all(&self, kind: &'static str) -> impl Iterator<Item = (&str, &Arc<File>)> {
         let all = self.0.iter().map(|(label, file)| (split(label), file));
         all.filter_map(move |((first, rest), file)| (first == kind).then_some((rest, file)))
     }
 
-    pub fn one(&self, kind: &'static str) -> Option<&File> {
+    pub(super) fn one(&self, kind: &'static str) -> Option<&File> {
         self.all(kind).next().map(|(_, file)| &**file)
     }
 
     /// Keeps only the descriptors of these kinds.
-    pub fn retain(&mut self, kinds: &[&str]) {
+    pub(super) fn retain(&mut self, kinds: &[&str]) {
         self.0.retain(|(label, _)| kinds.contains(&split(label).0));
     }
 
-    pub fn bpf_links(&self) -> Vec<XdpAttachment> {
+    pub(crate) fn bpf_links(&self) -> Vec<XdpAttachment> {
         let hook = |(rest, link): (&str, &Arc<File>)| {
             let (nic, is_open) = split(rest);
             Some(XdpAttachment {
@@ -126,25 +126,25 @@ impl DescriptorSet {
         self.all(HOOK).filter_map(hook).collect()
     }
 
-    pub fn lookup_maps(&self) -> Vec<Arc<File>> {
+    pub(crate) fn lookup_maps(&self) -> Vec<Arc<File>> {
         self.all(LOOKUP).map(|(_, map)| map.clone()).collect()
     }
 
     /// Returns whether the set belongs to the data directory with this lock file.
-    pub fn belongs_to(&self, lock: &File) -> bool {
+    pub(crate) fn belongs_to(&self, lock: &File) -> bool {
         let identity = |file: &File| file.metadata().ok().map(|file| (file.dev(), file.ino()));
         self.one(LOCK).and_then(identity) == identity(lock)
     }
 
     /// Returns when the data directory was last locked, or `None` if it was removed. A process that takes the
     /// lock also writes to the lock file.
-    pub fn locked_at(&self) -> Option<SystemTime> {
+    pub(crate) fn locked_at(&self) -> Option<SystemTime> {
         let lock = self.one(LOCK)?.metadata().ok()?;
         lock.modified().ok().filter(|_| lock.nlink() > 0)
     }
 
     /// Returns when the last forwarding lease expires, as time since boot.
-    pub fn lease(&self) -> Duration {
+    pub(super) fn lease(&self) -> Duration {
         let ends = self.leases().map(|lease| lease[0].0[0].load(Relaxed));
         Duration::from_nanos(ends.max().unwrap_or(0))
     }
@@ -154,7 +154,7 @@ impl DescriptorSet {
     ///
     /// # Errors
     /// The counters could not be saved. Forwarding has still stopped.
-    pub fn close(&self) -> io::Result<()> {
+    pub(super) fn close(&self) -> io::Result<()> {
         self.leases().for_each(|lease| lease[0].0[0].store(0, Relaxed));
         wait_for_packets();
         let Some(file) = self.one(TOTALS_FILE) else {
@@ -200,7 +200,7 @@ impl DescriptorSet {
 }
 
 /// Reads the whole file from the start, regardless of the file offset, which is shared with other processes.
-pub fn text_of(file: &File) -> io::Result<String> {
+pub(crate) fn text_of(file: &File) -> io::Result<String> {
     let mut octets = vec![0; file.metadata()?.len() as usize];
     file.read_exact_at(&mut octets, 0)?;
     String::from_utf8(octets).map_err(io::Error::other)

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// The settings of the sockets and the TUN interface. The keeper holds them as JSON.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NetworkSetup {
+pub(crate) struct NetworkSetup {
     listen: Vec<SocketAddr>,
     tun: String,
     address: Ipv4Addr,
@@ -21,7 +21,7 @@ pub struct NetworkSetup {
 }
 
 impl NetworkSetup {
-    pub fn of(config: &Config) -> Self {
+    pub(super) fn of(config: &Config) -> Self {
         let anycast = config.anycast.as_ref();
         Self {
             listen: config.node.listen.clone(),
@@ -34,7 +34,7 @@ impl NetworkSetup {
     }
 
     /// Describes the first changed setting that prevents `next` from adopting this setup, if any.
-    pub fn change_to(&self, next: &Self) -> Option<&'static str> {
+    pub(crate) fn change_to(&self, next: &Self) -> Option<&'static str> {
         let changes = [
             (self.listen != next.listen, "[node] listen has changed"),
             (self.tun != next.tun, "[tun] name has changed"),
@@ -46,7 +46,7 @@ impl NetworkSetup {
     }
 
     /// Returns whether this setup uses a TUN name or a port that `other` needs.
-    pub fn conflicts_with(&self, other: &Self) -> bool {
+    pub(super) fn conflicts_with(&self, other: &Self) -> bool {
         let collide = |a: &SocketAddr, b: &SocketAddr| {
             a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
         };

@@ -23,6 +23,6 @@ pub fn encode_forget(user: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the user name in a deletion request, or `None` for other messages.
-pub fn decode_forget(octets: &[u8]) -> Option<&[u8]> {
+pub(crate) fn decode_forget(octets: &[u8]) -> Option<&[u8]> {
     octets.strip_prefix(&FORGET_USER_TAG)
 }

@@ -60,7 +60,7 @@ struct MemberConfigReport {
 }
 
 /// Formats a duration roughly, in seconds, minutes, hours or days.
-pub fn format_rough_duration(seconds: u64) -> String {
+pub(crate) fn format_rough_duration(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7_200 => format!("{} minutes", seconds / 60),

@@ -15,7 +15,8 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::ways::Extent;
 
-pub use self::assessor::{AccountingRoute, FitnessAssessor, FitnessInputs, FitnessReport, OtherMemberState};
+pub(crate) use self::assessor::{AccountingRoute, FitnessAssessor, OtherMemberState};
+pub use self::assessor::{FitnessInputs, FitnessReport};
 pub use self::deficiency::MissingCapability;
 use holdfast_io::clock;
 
@@ -27,10 +28,10 @@ const LOG_TARGET: &str = "holdfast::members::fitness";
 
 /// The [`FitnessAssessor`], shared between threads.
 #[derive(Debug, Default)]
-pub struct SharedFitnessAssessor(Mutex<FitnessAssessor>);
+pub(crate) struct SharedFitnessAssessor(Mutex<FitnessAssessor>);
 
 impl SharedFitnessAssessor {
-    pub fn lock(&self) -> MutexGuard<'_, FitnessAssessor> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, FitnessAssessor> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

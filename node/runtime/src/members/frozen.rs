@@ -14,8 +14,9 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 
-pub use self::restart_rules::{
-    ExitReason, ForwardingAbility, FreezeState, FrozenRestartInputs, OtherMemberStatus, RestartRequestState,
+pub use self::restart_rules::{ExitReason, ForwardingAbility};
+pub(crate) use self::restart_rules::{
+    FreezeState, FrozenRestartInputs, OtherMemberStatus, RestartRequestState,
 };
 use holdfast_io::clock;
 use holdfast_management::api::TableFailure;

@@ -11,7 +11,7 @@ use crate::peers::tags;
 
 /// Maximum networks per member; a typical host has a few dozen. The sender truncates a longer list, and the
 /// receiver rejects one.
-pub const HOST_NETWORKS_MAX: usize = 1_024;
+pub(crate) const HOST_NETWORKS_MAX: usize = 1_024;
 
 /// The host networks that each member last reported.
 #[derive(Debug, Default)]

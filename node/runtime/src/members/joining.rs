@@ -15,7 +15,7 @@ use super::latest_by_member::LatestByMember;
 use crate::peers::tags;
 
 /// How long a join request is valid. A node that is still waiting repeats its request.
-pub const JOIN_REQUEST_LIFETIME: Duration = Duration::from_secs(5);
+pub(crate) const JOIN_REQUEST_LIFETIME: Duration = Duration::from_secs(5);
 
 /// A node's request to join the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl JoinRequest {
 
 /// The most recent join request of each node.
 #[derive(Debug, Default)]
-pub struct JoinRequests(Mutex<LatestByMember<JoinRequest>>);
+pub(crate) struct JoinRequests(Mutex<LatestByMember<JoinRequest>>);
 
 impl JoinRequests {
     pub(crate) fn record(&self, from: NodeId, request: JoinRequest) {
@@ -55,7 +55,7 @@ impl JoinRequests {
 
     /// Returns the unexpired requests of currently connected processes. `boot` returns a node's current boot
     /// ID.
-    pub fn waiting(&self, boot: impl Fn(NodeId) -> Option<u64>) -> BTreeMap<NodeId, JoinRequest> {
+    pub(crate) fn waiting(&self, boot: impl Fn(NodeId) -> Option<u64>) -> BTreeMap<NodeId, JoinRequest> {
         let mut all = self.0.lock();
         let recent = all.recent(clock::since_boot(), JOIN_REQUEST_LIFETIME).map(|(node, it)| (node, *it));
         recent.filter(|(node, request)| boot(*node) == Some(request.boot)).collect()

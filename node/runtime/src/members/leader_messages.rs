@@ -48,7 +48,7 @@ pub enum LeaderCommandOutcome {
 }
 
 /// The result that the requester receives.
-pub type LeaderResult = Result<LeaderCommandOutcome, ApiError>;
+pub(crate) type LeaderResult = Result<LeaderCommandOutcome, ApiError>;
 
 /// A request to the leader, its reply, or a notice of removal.
 #[derive(Debug, PartialEq, Eq)]
@@ -170,7 +170,7 @@ impl LeaderCommandQueues {
     }
 
     /// Returns the node that recently reported that this node is not a member.
-    pub fn no_member_says(&self) -> Option<NodeId> {
+    pub(crate) fn no_member_says(&self) -> Option<NodeId> {
         let reported = *self.removal_notice.lock();
         reported.filter(|(_, at)| at.elapsed() < NOT_MEMBER_LIFETIME).map(|(node, _)| node)
     }

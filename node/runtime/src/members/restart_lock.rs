@@ -25,7 +25,7 @@ const UNUSED_LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A member with a vote, as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Voter {
+pub(crate) struct Voter {
     pub node: NodeId,
     /// The boot ID of the member's most recently connected process.
     pub boot: Option<u64>,
@@ -44,7 +44,7 @@ struct LockHolder {
 
 /// The leader's state of the cluster-wide restart lock.
 #[derive(Debug, Default)]
-pub struct RestartLock {
+pub(crate) struct RestartLock {
     /// The Raft term, and when it was first seen here.
     term: Option<(u64, Duration)>,
     given: Option<LockHolder>,
@@ -54,7 +54,7 @@ pub struct RestartLock {
 
 impl RestartLock {
     /// Grants the lock to `node`, or returns the reason why it must wait.
-    pub fn handle_wish(
+    pub(crate) fn handle_wish(
         &mut self,
         node: NodeId,
         term: u64,

@@ -13,13 +13,13 @@ use zeroize::Zeroizing;
 use super::CertificateIdentity;
 
 /// How long certificates are valid. The period is long because renewal is manual and easily forgotten.
-pub const VALIDITY: Duration = Duration::days(3650);
+pub(crate) const VALIDITY: Duration = Duration::days(3650);
 
 /// The prefix of a CA's common name. The cluster ID follows it.
 pub(super) const CA_NAME_PREFIX: &str = "Holdfast CA of ";
 
 /// Certificates are backdated by this much, because a member's clock may be behind.
-pub const BACK_DATED: Duration = Duration::days(1);
+pub(crate) const BACK_DATED: Duration = Duration::days(1);
 
 /// A certificate's validity period.
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +96,7 @@ impl CertificateAuthority {
     }
 
     /// Issues a certificate for any identity, because a CA may serve several clusters.
-    pub fn issue_to(
+    pub(crate) fn issue_to(
         &self,
         identity: &CertificateIdentity,
         validity: Validity,

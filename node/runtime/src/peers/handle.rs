@@ -225,7 +225,7 @@ impl PeersHandle {
 
     /// Sends a heartbeat or its reply over both UDP and TCP, because a firewall or a small path MTU may block
     /// one of them. The TCP copy is skipped if a backlog would delay it.
-    pub fn send_probe(&self, to: NodeId, octets: Vec<u8>) {
+    pub(crate) fn send_probe(&self, to: NodeId, octets: Vec<u8>) {
         // A failed send is treated like packet loss, because the next heartbeat follows soon.
         let _ = self.send_datagram(to, octets.clone());
         self.send_at_leisure(to, Frame::Probe(octets));
@@ -250,7 +250,7 @@ impl PeersHandle {
 
     /// Encrypts and sends a datagram of at most 1,200 bytes. Returns `false` and counts the drop if it was
     /// not sent.
-    pub fn send_datagram(&self, to: NodeId, octets: Vec<u8>) -> bool {
+    pub(crate) fn send_datagram(&self, to: NodeId, octets: Vec<u8>) -> bool {
         let shared = &self.shared;
         let sent = shared.connection(to).is_some_and(|connection| {
             let target = map_to_local_family(shared.listen, connection.address);
@@ -264,7 +264,7 @@ impl PeersHandle {
     }
 
     /// Where the packet threads send their datagrams for a member.
-    pub fn packet_destination(&self, to: NodeId) -> Option<Arc<Destination>> {
+    pub(crate) fn packet_destination(&self, to: NodeId) -> Option<Arc<Destination>> {
         self.shared.packet_destination(to)
     }
 
@@ -274,7 +274,7 @@ impl PeersHandle {
     }
 
     /// Confirms to a member that the datagrams of one of its packet threads arrive.
-    pub fn confirm_packets(&self, to: NodeId, lane: inter_node::SenderThreadId) {
+    pub(crate) fn confirm_packets(&self, to: NodeId, lane: inter_node::SenderThreadId) {
         let connection = self.shared.connection(to);
         if let Some(connection) =
             connection.filter(|connection| connection.frames.queued() < QUEUE_OCTETS_MAX)
@@ -320,12 +320,12 @@ impl PeersHandle {
     }
 
     /// Sets the configuration digest for future Hello messages.
-    pub fn set_configuration(&self, configuration: Vec<u8>) {
+    pub(crate) fn set_configuration(&self, configuration: Vec<u8>) {
         self.amend_hello(|hello| hello.configuration.clone_from(&configuration));
     }
 
     /// Sets the stored membership for future Hello messages.
-    pub fn set_past(&self, past: StoredMembership) {
+    pub(crate) fn set_past(&self, past: StoredMembership) {
         self.amend_hello(|hello| hello.past.clone_from(&past));
     }
 
@@ -372,7 +372,7 @@ impl PeersHandle {
     }
 
     /// Sets the cluster generation of this node's log for future Hello messages.
-    pub fn set_lineage(&self, lineage: Lineage) {
+    pub(crate) fn set_lineage(&self, lineage: Lineage) {
         self.amend_hello(|hello| hello.lineage = lineage);
     }
 

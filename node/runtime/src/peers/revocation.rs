@@ -24,7 +24,7 @@ use crate::peers::tags;
 
 /// Maximum number of revoked certificates. The list never shrinks, but even one entry per year would be a
 /// lot.
-pub const REVOKED_MAX: usize = 1_024;
+pub(crate) const REVOKED_MAX: usize = 1_024;
 
 const INVALID_FINGERPRINT: &str = "a fingerprint has 64 hexadecimal digits";
 /// Length of one encoded revocation.

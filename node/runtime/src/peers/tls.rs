@@ -25,14 +25,14 @@ use super::revocation::RevocationList;
 
 /// The cluster and the node that a certificate names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CertificateIdentity {
+pub(crate) struct CertificateIdentity {
     pub cluster_id: String,
     pub node: NodeId,
 }
 
 impl CertificateIdentity {
     /// Returns the URI for the certificate's subject alternative name.
-    pub fn uri(&self) -> String {
+    pub(crate) fn uri(&self) -> String {
         format!("holdfast://{}/node/{}", self.cluster_id, self.node)
     }
 

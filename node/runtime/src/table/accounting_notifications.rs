@@ -79,12 +79,6 @@ impl AccountingSchedule {
         }
     }
 
-    /// Returns the sequence number of a recently ended session's Stop record, which may already be confirmed.
-    pub fn stop_of(&self, session: SessionIds) -> Option<u64> {
-        let stops = self.stops.lock();
-        stops.get(&session).copied()
-    }
-
     /// Sets the default interim interval, which takes effect at the next [`Self::rebuild`]. Returns whether
     /// it has changed.
     pub fn set_interval(&self, interval_s: u32) -> bool {
@@ -116,17 +110,17 @@ impl AccountingSchedule {
 
     /// Returns the sequence number below which this node has processed the effects of all records. The table
     /// may already have later records, because the effects of a large entry take several rounds.
-    pub fn processed_before(&self) -> u64 {
+    pub(crate) fn processed_before(&self) -> u64 {
         self.processed_before.load(Relaxed)
     }
 
     /// See [`InterimScheduler::note_reported`].
-    pub fn note_reported(&self, session: SessionIds, elapsed_ms: u64) {
+    pub(crate) fn note_reported(&self, session: SessionIds, elapsed_ms: u64) {
         self.interims().note_reported(session, elapsed_ms);
     }
 
     /// See [`InterimScheduler::reported_ms`].
-    pub fn reported_ms(&self, session: SessionIds) -> u64 {
+    pub(crate) fn reported_ms(&self, session: SessionIds) -> u64 {
         self.interims().reported_ms(session)
     }
 
@@ -136,7 +130,7 @@ impl AccountingSchedule {
     }
 
     /// Returns the records that the table has dropped undelivered since the last call.
-    pub fn take_lost(&self) -> Vec<u64> {
+    pub(crate) fn take_lost(&self) -> Vec<u64> {
         std::mem::take(&mut *self.lost.lock())
     }
 
@@ -152,7 +146,7 @@ impl AccountingSchedule {
     }
 
     /// See [`Self::closed_before`].
-    pub fn set_closed_before(&self, sequence: u64) {
+    pub(crate) fn set_closed_before(&self, sequence: u64) {
         self.closed_before.store(sequence, Relaxed);
     }
 

@@ -41,7 +41,7 @@ impl SharedDeliveryState {
 }
 
 impl NoticeQueue {
-    pub fn push(&mut self, notice: DeliveryNotice) {
+    pub(crate) fn push(&mut self, notice: DeliveryNotice) {
         match self.notices.len() < NOTICES_MAX {
             true => self.notices.push(notice),
             false => self.dropped += 1,

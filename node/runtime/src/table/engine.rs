@@ -155,7 +155,6 @@ impl TableEngine {
         match request {
             TableRequest::Query(query) => defer(Some(query)),
             TableRequest::Stop => defer(None),
-            TableRequest::Propose(reply, command) => self.propose(reply, (*command).into()),
             TableRequest::ProposeExtended(reply, command) => self.propose(reply, *command),
             TableRequest::Steer(steer) => steer(&mut self.replica),
             TableRequest::Filters(filters) => self.forwarding.set_filters(filters),

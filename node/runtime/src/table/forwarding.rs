@@ -147,13 +147,13 @@ impl ForwardingUpdater {
     }
 
     /// Returns the tunnels that were established since the last call.
-    pub fn take_established(&mut self) -> Vec<TunnelId> {
+    pub(crate) fn take_established(&mut self) -> Vec<TunnelId> {
         std::mem::take(&mut self.established)
     }
 
     /// Sets whether this node assigns the data sequence numbers and MPPE keys for the sessions of a tunnel
     /// group, from this point of the log on. Only the group's owner may do that.
-    pub fn set_anchor(&mut self, group: Group, here: bool) {
+    pub(crate) fn set_anchor(&mut self, group: Group, here: bool) {
         let was_here = std::mem::replace(&mut self.sequenced_groups[group.index()], here);
         if here || (was_here && !is_planted(Bug::FormerOwnerEncrypts)) {
             self.dataplane.update(TableUpdate::Anchor(group, here));
@@ -232,11 +232,6 @@ impl ForwardingUpdater {
             _ => {}
         }
         self.apply(now, effect, table.applied());
-    }
-
-    /// Applies one change of the table, with the extensions that the row has at the end of the log entry.
-    pub fn check_and_apply(&mut self, now: Duration, effect: &Effect, table: &Table) {
-        self.apply_extended(now, effect, &table.extensions_of(effect), table);
     }
 
     /// Applies a change that leaves the extensions as they are. `applied` is the table's applied log index.

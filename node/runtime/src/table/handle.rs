@@ -58,15 +58,13 @@ pub enum ProposalReplyTarget {
 }
 
 /// Reads the table.
-pub type TableQuery = Box<dyn FnOnce(&Table) + Send>;
+pub(crate) type TableQuery = Box<dyn FnOnce(&Table) + Send>;
 
 /// An operation on the Raft group itself.
-pub type ReplicaOperation = Box<dyn FnOnce(&mut Replica) + Send>;
+pub(crate) type ReplicaOperation = Box<dyn FnOnce(&mut Replica) + Send>;
 
 /// An input of the [`crate::table::engine::TableEngine`].
 pub enum TableRequest {
-    /// A command without extensions. It remains for programs written against earlier releases.
-    Propose(ProposalReplyTarget, Box<Command>),
     /// See [`TableHandle::propose_extended`].
     ProposeExtended(ProposalReplyTarget, Box<ExtendedCommand>),
     /// See [`TableHandle::query`].
@@ -99,9 +97,7 @@ pub struct TableHandle {
 impl std::fmt::Debug for TableRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Propose(reply, _) | Self::ProposeExtended(reply, _) => {
-                f.debug_tuple("Propose").field(reply).finish()
-            }
+            Self::ProposeExtended(reply, _) => f.debug_tuple("Propose").field(reply).finish(),
             Self::Query(_) => f.write_str("Query"),
             Self::Steer(_) => f.write_str("Steer"),
             Self::Filters(filters) => f.debug_tuple("Filters").field(filters).finish(),

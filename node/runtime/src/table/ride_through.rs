@@ -55,7 +55,7 @@ impl SharedRideThroughState {
     }
 
     /// The audit that a tunnel is undergoing or is about to undergo.
-    pub fn audit_of(&self, table: &Table, tunnel: TunnelId) -> Option<AuditDue> {
+    pub(crate) fn audit_of(&self, table: &Table, tunnel: TunnelId) -> Option<AuditDue> {
         let mark = table.tunnel(tunnel).and_then(|tunnel| tunnel.extensions().get());
         mark.into_iter().chain(self.recent_outage(table.elapsed_ms())).reduce(liveness_audit::merge)
     }

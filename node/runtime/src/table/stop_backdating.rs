@@ -92,7 +92,7 @@ impl AccountingStopTimes {
 }
 
 /// Encodes messages that report that these sessions lasted at least until these elapsed times.
-pub fn encode<'a>(sessions: impl Iterator<Item = (&'a str, u64)>) -> Vec<Vec<u8>> {
+pub(crate) fn encode<'a>(sessions: impl Iterator<Item = (&'a str, u64)>) -> Vec<Vec<u8>> {
     let lines: Vec<String> = sessions.map(|(name, elapsed_ms)| format!("{elapsed_ms} {name}\n")).collect();
     let messages = lines.chunks(SESSIONS_PER_MESSAGE);
     messages.map(|lines| Topic::LastHeard.encode(lines.concat().as_bytes())).collect()

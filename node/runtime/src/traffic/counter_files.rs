@@ -15,7 +15,7 @@ use super::{CounterStore, OwnAndShownTotals, TotalsBySession, TrafficTotals, cou
 pub const FILE: &str = "counters";
 /// A file of the same format, with the totals at the time when the fast path stopped forwarding after the
 /// daemon's exit.
-pub const KEEPER_FILE: &str = "counters-kept";
+pub(crate) const KEEPER_FILE: &str = "counters-kept";
 
 /// First line of the file.
 pub(super) const HEADER: &str = "holdfast counters 1";
@@ -70,14 +70,14 @@ impl CounterFileContents {
 }
 
 /// Formats totals as a counter file.
-pub fn to_text(all: &HashMap<String, TrafficTotals>) -> String {
+pub(crate) fn to_text(all: &HashMap<String, TrafficTotals>) -> String {
     let mut text = format!("{HEADER}\n");
     all.iter().for_each(|(id, totals)| write_line(&mut text, id, *totals));
     text
 }
 
 /// Merges several files by taking the highest totals. Totals only grow, so the highest are the latest.
-pub fn merge_highest(
+pub(crate) fn merge_highest(
     mut files: impl Iterator<Item = HashMap<String, TrafficTotals>>,
 ) -> HashMap<String, TrafficTotals> {
     let mut all = files.next().unwrap_or_default();
@@ -94,7 +94,7 @@ pub fn write_line(text: &mut String, words: impl std::fmt::Display, totals: Traf
 }
 
 /// Parses the four totals that [`write_line`] wrote after the key.
-pub fn read_totals<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<TrafficTotals> {
+pub(crate) fn read_totals<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<TrafficTotals> {
     let mut number = || words.next()?.parse().ok();
     Some(TrafficTotals {
         rx_packets: number()?,
@@ -112,7 +112,7 @@ pub fn parse(text: &str) -> Option<HashMap<String, TrafficTotals>> {
 }
 
 /// Returns the totals in the undamaged lines of [`CounterFileContents::text`], and whether the file is intact.
-pub fn salvage(text: &str) -> (HashMap<String, TrafficTotals>, bool) {
+pub(crate) fn salvage(text: &str) -> (HashMap<String, TrafficTotals>, bool) {
     let mut all = HashMap::with_capacity(text.lines().count());
     let is_intact = file_format::read_each(text, HEADER, |words| {
         all.insert(words.next()?.to_owned(), read_totals(words)?);

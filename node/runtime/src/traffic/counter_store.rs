@@ -400,7 +400,7 @@ pub fn encode_closing<'a>(
 }
 
 /// Encodes a report with this node's path MTU to each LAC.
-pub fn encode_path_mtus(unix: Duration, mtus: impl IntoIterator<Item = (IpAddr, u16)>) -> Vec<u8> {
+pub(crate) fn encode_path_mtus(unix: Duration, mtus: impl IntoIterator<Item = (IpAddr, u16)>) -> Vec<u8> {
     let octets = |lac| match lac {
         IpAddr::V4(lac) => lac.octets().to_vec(),
         IpAddr::V6(lac) => lac.octets().to_vec(),

@@ -21,7 +21,7 @@ use super::{CounterStore, TotalsBySession};
 use crate::peers::proto::{Counters, RelayedReport, ReportEnd, SessionTally, Tallies};
 
 /// Releases that support this table version implement the protocol, even before the upgrade is finalized.
-pub const SUPPORTED_FROM: u32 = 12;
+pub(crate) const SUPPORTED_FROM: u32 = 12;
 
 /// How long a query waits for members that are connected.
 pub const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -132,7 +132,7 @@ impl CounterExchange {
 
     /// Handles a report of the previous release like [`CounterStore::take`]. It also infers the end of a periodic
     /// report, which that release does not mark.
-    pub fn handle_totals(&self, now: Duration, from: NodeId, report: &[u8]) -> Option<ReportOutcome> {
+    pub(crate) fn handle_totals(&self, now: Duration, from: NodeId, report: &[u8]) -> Option<ReportOutcome> {
         let report = Counters::decode(report).ok()?;
         // A periodic report ends with the frame of path MTUs, which has neither of these fields. Frames about
         // ended sessions have at least one.
@@ -186,13 +186,13 @@ impl CounterExchange {
     }
 
     /// The messages that report this node's counters of some sessions between two periodic reports.
-    pub fn early_report(&self, ids: &[String]) -> impl Iterator<Item = Vec<u8>> {
+    pub(crate) fn early_report(&self, ids: &[String]) -> impl Iterator<Item = Vec<u8>> {
         split(ids.iter().map(|id| self.reports.encoded_own(id))).map(|message| message.encode_to_vec())
     }
 
     /// Returns whether all members were connected and in sync since the last call. No member then has newer
     /// counters of an ended process, so the tallies can be compacted.
-    pub fn take_settled(&self) -> bool {
+    pub(crate) fn take_settled(&self) -> bool {
         std::mem::replace(&mut self.state.lock().is_settled, true)
     }
 

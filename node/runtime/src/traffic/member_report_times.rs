@@ -53,7 +53,7 @@ impl ReportFreshness {
     }
 
     /// Returns the members that may be forwarding and whose last report is older than `time`.
-    pub fn silent_since(&self, time: Duration) -> Vec<NodeId> {
+    pub(crate) fn silent_since(&self, time: Duration) -> Vec<NodeId> {
         self.with(|state| {
             state.awaited().filter(|(_, member)| member.reported_at < time).map(|(node, _)| node).collect()
         })
@@ -85,7 +85,7 @@ impl ReportFreshness {
     }
 
     /// Records that a member's process has exited, because its host refuses connections.
-    pub fn note_exit(&self, now: Duration, node: NodeId) {
+    pub(crate) fn note_exit(&self, now: Duration, node: NodeId) {
         self.with(|state| state.members.entry(node).or_default().exited_at = Some(now));
     }
 

@@ -21,7 +21,7 @@ use super::TrafficTotals;
 
 /// Maximum parts per node. Beyond that, the oldest part is folded, although an absent member may have newer
 /// values for it.
-pub const NODE_PARTS_MAX: usize = 4;
+pub(crate) const NODE_PARTS_MAX: usize = 4;
 
 /// Parts per session, including those of removed members. The tally must fit into a frame.
 const PARTS_MAX: usize = 256;

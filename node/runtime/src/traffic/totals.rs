@@ -54,7 +54,7 @@ impl TrafficTotals {
     }
 
     /// Returns the saturating difference of each field.
-    pub fn minus(self, other: Self) -> Self {
+    pub(crate) fn minus(self, other: Self) -> Self {
         self.zip_with(other, u64::saturating_sub)
     }
 

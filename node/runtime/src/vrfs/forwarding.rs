@@ -44,7 +44,7 @@ pub(crate) struct VrfForwarding {
 
 impl VrfForwarding {
     /// `None` if the packets must be dropped.
-    pub fn entry(&self) -> Option<VrfEntry> {
+    pub(crate) fn entry(&self) -> Option<VrfEntry> {
         (self.links.is_some() || self.relay.is_some()).then(|| VrfEntry {
             is_local: self.links.is_some(),
             links: self.links.clone().unwrap_or_default(),
@@ -62,11 +62,11 @@ impl VrfForwarding {
 
 impl Observations {
     /// The host's state is outdated if a reload has just given the ID to another VRF.
-    pub fn on_host(&self, vrf: &VrfConfig) -> Option<&HostVrf> {
+    pub(crate) fn on_host(&self, vrf: &VrfConfig) -> Option<&HostVrf> {
         self.host.get(&vrf.vrf_id()).filter(|host| host.name == vrf.name)
     }
 
-    pub fn faults(&self, vrf: &VrfConfig) -> Vec<String> {
+    pub(crate) fn faults(&self, vrf: &VrfConfig) -> Vec<String> {
         let fault = match self.on_host(vrf) {
             None => "the VRF has not been set up yet",
             Some(HostVrf { interface: Err(faults), .. }) => return faults.clone(),

@@ -48,7 +48,7 @@ struct Reports {
 pub(crate) struct Inbox(Mutex<BTreeMap<VrfId, LatestByMember<VrfReport>>>);
 
 impl VrfReport {
-    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.hosts.iter().filter_map(Prefix::ip)
     }
 }
@@ -60,7 +60,7 @@ pub(crate) fn encode(reports: &[VrfReport]) -> impl Iterator<Item = Vec<u8>> {
 }
 
 impl Inbox {
-    pub fn current(&self, state: impl Fn(NodeId) -> MemberState) -> MemberReports {
+    pub(crate) fn current(&self, state: impl Fn(NodeId) -> MemberState) -> MemberReports {
         let (mut current, now) = (MemberReports::new(), clock::since_boot());
         for (vrf, reports) in &mut *self.0.lock() {
             for (node, report) in reports.prune(now, RETENTION, &state).iter_mut() {

@@ -9,17 +9,18 @@ use crate::human;
 /// the last minute.
 const JUST_NOW_S: u64 = 30;
 
-pub const ROUTER: &str = "the subscriber's router";
-pub const ACCOUNT: &str = "the subscriber's account";
-pub const CARRIER: &str = "the carrier";
-pub const PROVIDER: &str = "the provider's network (LNS, RADIUS, address pools)";
-pub const PEER: &str = "the peer, or the [[pseudowire]] section";
-pub const RATE_LIMIT: &str = "the rate limit";
-pub const AT_RATE_LIMIT: &str = "Check what is using the bandwidth, or raise the rate limit in the account.";
+pub(crate) const ROUTER: &str = "the subscriber's router";
+pub(crate) const ACCOUNT: &str = "the subscriber's account";
+pub(crate) const CARRIER: &str = "the carrier";
+pub(crate) const PROVIDER: &str = "the provider's network (LNS, RADIUS, address pools)";
+pub(crate) const PEER: &str = "the peer, or the [[pseudowire]] section";
+pub(crate) const RATE_LIMIT: &str = "the rate limit";
+pub(crate) const AT_RATE_LIMIT: &str =
+    "Check what is using the bandwidth, or raise the rate limit in the account.";
 
 /// The explanation of a drop reason for support staff.
 #[derive(Debug)]
-pub struct DropExplanation {
+pub(crate) struct DropExplanation {
     /// The text that follows "3 packets dropped".
     pub text: &'static str,
     /// The location of the fault. Empty if such drops are normal.
@@ -28,11 +29,11 @@ pub struct DropExplanation {
 }
 
 /// Parses the drop reason of a counter. Returns `None` if it is unknown to this release.
-pub fn reason(count: &DropCount) -> Option<DropReason> {
+pub(crate) fn reason(count: &DropCount) -> Option<DropReason> {
     DropReason::ALL.iter().copied().find(|reason| reason.name() == count.reason)
 }
 
-pub fn explain(reason: Option<DropReason>) -> DropExplanation {
+pub(crate) fn explain(reason: Option<DropReason>) -> DropExplanation {
     use DropReason as R;
     const STATUS: &str = "See \"holdfast status --counters\".";
     let (text, fault, remedy) = match reason {
@@ -149,7 +150,7 @@ pub fn explain(reason: Option<DropReason>) -> DropExplanation {
 
 /// Formats a drop counter, such as `3 packets dropped by a filter (filter), most recently within the last
 /// minute`.
-pub fn text(count: &DropCount) -> String {
+pub(crate) fn text(count: &DropCount) -> String {
     let when = match count.last_seconds_ago {
         None => String::new(),
         Some(..=JUST_NOW_S) => ", most recently within the last minute".to_owned(),

@@ -32,13 +32,13 @@ impl DiagnosisFinding {
     }
 
     /// Creates a finding that is not a fault, but prevents the summary "nothing is wrong".
-    pub fn caveat(text: String) -> Self {
+    pub(crate) fn caveat(text: String) -> Self {
         Self::fault(text, "", "")
     }
 }
 
 /// Returns the findings for the session of an Ethernet pseudowire.
-pub fn check_pseudowire(session: &SessionInfo) -> Vec<DiagnosisFinding> {
+pub(crate) fn check_pseudowire(session: &SessionInfo) -> Vec<DiagnosisFinding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let mut findings = check_tunnels(session, &diagnosis);
     findings.extend(at_rate_limit(session, &diagnosis));
@@ -48,7 +48,7 @@ pub fn check_pseudowire(session: &SessionInfo) -> Vec<DiagnosisFinding> {
 }
 
 /// Returns the findings for an online session, the most serious first.
-pub fn check_session(session: &SessionInfo) -> Vec<DiagnosisFinding> {
+pub(crate) fn check_session(session: &SessionInfo) -> Vec<DiagnosisFinding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let mut findings = check_tunnels(session, &diagnosis);
     findings.extend(unverified(session));
@@ -114,7 +114,7 @@ fn unserved(Unserved { node, undecodable }: &Unserved) -> DiagnosisFinding {
 
 /// Reports nodes that do not serve the session, and peers that lack their IPsec SA or do not acknowledge
 /// control messages.
-pub fn check_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisFinding> {
+pub(crate) fn check_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisFinding> {
     let first = match session.kind() {
         ReportedSessionKind::Terminated | ReportedSessionKind::Switched => {
             (format!("LAC {} ({})", session.lac, session.lac_address), CARRIER)
@@ -166,7 +166,7 @@ fn without_ipsec(peer: &str, ipsec: &TunnelIpsec) -> Option<DiagnosisFinding> {
     Some(DiagnosisFinding::fault(text, "IPsec", remedy))
 }
 
-pub fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = DiagnosisFinding> {
+pub(crate) fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = DiagnosisFinding> {
     let text = |node| {
         format!(
             "Node {node} did not answer (it is down, busy or runs an older version), so its data is missing \
@@ -248,7 +248,7 @@ fn without_dns(session: &SessionInfo) -> Option<DiagnosisFinding> {
 
 /// Returns the description of a call setup phase, and the likely location of the fault if a call is stuck in
 /// it.
-pub fn phase(key: &str) -> (&'static str, &'static str) {
+pub(crate) fn phase(key: &str) -> (&'static str, &'static str) {
     match key {
         "wait_connect" => ("L2TP call setup, waiting for the LAC to connect the call (ICCN)", CARRIER),
         "lcp" => ("LCP, waiting for the CPE to negotiate the link", "router, line or carrier"),

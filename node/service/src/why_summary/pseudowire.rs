@@ -6,7 +6,7 @@ use super::drops::PEER;
 use super::findings::{self, DiagnosisFinding};
 use super::{LocalTimeFormatter, Story, node_problems, quoted};
 
-pub fn summarize(wire: &EthernetInfo, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
+pub(super) fn summarize(wire: &EthernetInfo, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     let name = quoted(&wire.name);
     let mut findings: Vec<DiagnosisFinding> = node_problems(report).collect();
     if !wire.is_up() {

@@ -17,7 +17,7 @@ use crate::cli::{CliError, output};
 
 /// The arguments of `holdfast cluster certificate`.
 #[derive(Debug, Args)]
-pub struct CertificateArgs {
+pub(crate) struct CertificateArgs {
     /// Directory that contains ca.pem and ca.key from `holdfast cluster init`; the new files are written
     /// there
     dir: PathBuf,
@@ -34,7 +34,7 @@ pub struct CertificateArgs {
 
 /// Writes a certificate and a key for each node. Writes nothing if one of the files exists and `--replace` is
 /// not given.
-pub fn certificate(args: &CertificateArgs) -> Result<(), CliError> {
+pub(crate) fn certificate(args: &CertificateArgs) -> Result<(), CliError> {
     let existing = args
         .nodes
         .iter()
@@ -71,7 +71,7 @@ fn file_names(node: u32) -> [String; 2] {
     [format!("node-{node}.pem"), format!("node-{node}.key")]
 }
 
-pub fn open_authority(dir: &Path) -> Result<CertificateAuthority, CliError> {
+pub(crate) fn open_authority(dir: &Path) -> Result<CertificateAuthority, CliError> {
     let (ca, key) = (dir.join("ca.pem"), dir.join("ca.key"));
     let id = credentials::cluster_of_ca(&ca).map_err(CliError::Failure)?;
     let read = |path: &Path| {
@@ -90,7 +90,7 @@ pub fn open_authority(dir: &Path) -> Result<CertificateAuthority, CliError> {
 }
 
 /// Writes a temporary file and renames it, so that `path` is never partly written.
-pub fn write_atomically(path: &Path, octets: &[u8], mode: u32) -> Result<(), CliError> {
+pub(crate) fn write_atomically(path: &Path, octets: &[u8], mode: u32) -> Result<(), CliError> {
     let temp_path = path.with_extension("new");
     let written = || -> std::io::Result<()> {
         match fs::remove_file(&temp_path) {

@@ -11,7 +11,7 @@ use crate::cli::request::{request_reply, unexpected_reply};
 use crate::cli::{CliError, NodeArgs};
 
 /// Finalizes the upgrade and prints the result.
-pub fn finalize(node: &NodeArgs, json: bool) -> Result<(), CliError> {
+pub(crate) fn finalize(node: &NodeArgs, json: bool) -> Result<(), CliError> {
     let done = match request_reply(node, Request::Finalize) {
         Ok(Reply::Finalized(done)) => done,
         Ok(_) => return Err(unexpected_reply()),
@@ -41,7 +41,7 @@ pub fn finalize(node: &NodeArgs, json: bool) -> Result<(), CliError> {
 }
 
 /// Prints the state of a pending finalization, or nothing if the upgrade is finalized.
-pub fn print_pending(
+pub(crate) fn print_pending(
     pending: Option<&PendingFinalization>,
     output: &mut BufferedStdout,
 ) -> Result<(), CliError> {

@@ -20,7 +20,7 @@ use crate::cli::{CliError, output};
 
 /// The arguments of `holdfast cluster init`.
 #[derive(Debug, Args)]
-pub struct InitArgs {
+pub(crate) struct InitArgs {
     /// Output directory; existing files are never overwritten
     dir: PathBuf,
     /// Node ID of a member and the address at which the other members reach it; repeat for each member
@@ -93,7 +93,7 @@ fn validate_init_args(args: &InitArgs) -> Result<(), CliError> {
 }
 
 /// Returns a random cluster ID. With 64 bits, two clusters of one operator never get the same ID.
-pub fn random_id() -> String {
+pub(crate) fn random_id() -> String {
     format!("{:016x}", rand::rng().random::<u64>())
 }
 

@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Options of `cluster promote`.
 #[derive(Debug, Args)]
-pub struct PromoteArgs {
+pub(crate) struct PromoteArgs {
     /// Confirm that the other members are powered off; without this flag, only show what would be done
     #[arg(long)]
     force: bool,
@@ -28,7 +28,7 @@ pub struct PromoteArgs {
 }
 
 /// Promotes the node, and waits until it owns all tunnel groups.
-pub fn promote(args: &PromoteArgs) -> Result<(), CliError> {
+pub(crate) fn promote(args: &PromoteArgs) -> Result<(), CliError> {
     send_command(&args.node, ClusterOperation::Promote { force: args.force }).map_err(|error| match error {
         CliError::Client(ClientError::NoDaemon(_)) => {
             output::print_stderr(

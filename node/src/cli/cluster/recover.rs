@@ -25,7 +25,7 @@ use crate::cli::{CliError, output};
 
 /// The arguments of `holdfast cluster recover`.
 #[derive(Debug, Args)]
-pub struct RecoverArgs {
+pub(crate) struct RecoverArgs {
     /// Configuration file of the surviving node, which must be stopped
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
@@ -67,7 +67,7 @@ struct RecoveryPlan {
 }
 
 /// Prints the recovery plan and what may be lost. Performs the recovery only with `--force`.
-pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
+pub(crate) fn recover(args: &RecoverArgs) -> Result<(), CliError> {
     let config = crate::cli::load_config(&args.config)?;
     let dir = config.node.data_dir.clone();
     let repair = Repair::new(args.before, args.drop_tunnel.clone());

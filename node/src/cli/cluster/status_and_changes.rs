@@ -13,7 +13,7 @@ use crate::cli::request::{request_reply, unexpected_reply};
 use crate::cli::{CliError, NodeArgs};
 
 /// Prints the cluster status. The CSV format contains only the members.
-pub fn status(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
+pub(crate) fn status(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
     let show = ClusterOperation::Show;
     if !format.csv {
         return send_command(node, show, format.json);
@@ -25,12 +25,12 @@ pub fn status(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
 }
 
 /// Sends a cluster command, and prints the resulting cluster status.
-pub fn send_command(node: &NodeArgs, order: ClusterOperation, json: bool) -> Result<(), CliError> {
+pub(crate) fn send_command(node: &NodeArgs, order: ClusterOperation, json: bool) -> Result<(), CliError> {
     send_request(node, Request::Cluster { order }, json)
 }
 
 /// Sends any request whose reply is the cluster status, and prints that status.
-pub fn send_request(node: &NodeArgs, request: Request, json: bool) -> Result<(), CliError> {
+pub(crate) fn send_request(node: &NodeArgs, request: Request, json: bool) -> Result<(), CliError> {
     let Reply::Cluster(status) = request_reply(node, request)? else {
         return Err(unexpected_reply());
     };

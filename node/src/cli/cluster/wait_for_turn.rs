@@ -12,7 +12,7 @@ use holdfast_management::api::{ClientError, ClusterOperation, ErrorCode, Reply, 
 
 use crate::cli::{CliError, NodeArgs, output, request};
 
-pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Each notification extends the service manager's stop timeout by this much.
 const STOP_TIMEOUT_EXTENSION: Duration = Duration::from_secs(60);
 /// The longest time for which a host shutdown is delayed. The other hosts may be shutting down too, and may
@@ -21,7 +21,7 @@ const HOST_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The argument that limits the wait for the restart lock.
 #[derive(Clone, Copy, Debug, Default, Args)]
-pub struct LockTimeoutArgs {
+pub(crate) struct LockTimeoutArgs {
     /// Stop waiting for the other members after this time, such as 2m [default: no timeout]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     patience: Option<Duration>,
@@ -29,13 +29,13 @@ pub struct LockTimeoutArgs {
 
 /// How the wait has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WaitOutcome {
+pub(crate) enum WaitOutcome {
     Granted,
     TimedOut,
 }
 
 /// Blocks until the node may stop. The node keeps serving in the meantime. The timeouts count from `start`.
-pub fn wait(
+pub(crate) fn wait(
     node: &NodeArgs,
     LockTimeoutArgs { patience: timeout }: LockTimeoutArgs,
     start: Instant,

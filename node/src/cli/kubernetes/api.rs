@@ -26,7 +26,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// A Kubernetes API client with the permissions of this pod's service account.
-pub struct KubernetesClient {
+pub(crate) struct KubernetesClient {
     host: String,
     port: u16,
     tls: Arc<ClientConfig>,
@@ -36,7 +36,7 @@ pub struct KubernetesClient {
 
 impl KubernetesClient {
     /// Creates the client from the pod's environment variables and service account files.
-    pub fn from_pod_environment() -> Result<Self, String> {
+    pub(crate) fn from_pod_environment() -> Result<Self, String> {
         let variable = |name: &str| {
             std::env::var(name).map_err(|_| {
                 format!(
@@ -73,12 +73,12 @@ impl KubernetesClient {
     }
 
     /// Returns the API path of a resource in this pod's namespace, such as `secrets/NAME`.
-    pub fn namespaced_path(&self, what: &str) -> String {
+    pub(crate) fn namespaced_path(&self, what: &str) -> String {
         format!("/api/v1/namespaces/{}/{what}", self.namespace)
     }
 
     /// Reads an object. Returns `None` if it does not exist.
-    pub async fn read(&self, path: &str) -> Result<Option<Value>, String> {
+    pub(super) async fn read(&self, path: &str) -> Result<Option<Value>, String> {
         match self.request_with_timeout(Method::GET, path, None).await? {
             (StatusCode::OK, object) => Ok(Some(object)),
             (StatusCode::NOT_FOUND, _) => Ok(None),
@@ -87,7 +87,7 @@ impl KubernetesClient {
     }
 
     /// Creates an object in the collection at `path`.
-    pub async fn create(&self, path: &str, object: &Value) -> Result<(), String> {
+    pub(super) async fn create(&self, path: &str, object: &Value) -> Result<(), String> {
         match self.request_with_timeout(Method::POST, path, Some(object)).await? {
             (StatusCode::CREATED, _) => Ok(()),
             (status, answer) => Err(rejection_message("create an object in", path, status, &answer)),
@@ -95,7 +95,7 @@ impl KubernetesClient {
     }
 
     /// Deletes an object without a grace period. Succeeds if the object no longer exists.
-    pub async fn delete(&self, path: &str) -> Result<(), String> {
+    pub(super) async fn delete(&self, path: &str) -> Result<(), String> {
         let at_once = json!({ "apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0 });
         match self.request_with_timeout(Method::DELETE, path, Some(&at_once)).await? {
             (StatusCode::OK | StatusCode::ACCEPTED | StatusCode::NOT_FOUND, _) => Ok(()),

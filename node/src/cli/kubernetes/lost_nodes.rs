@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The arguments of `holdfast cluster lost`.
 #[derive(Debug, Args)]
-pub struct LostNodesArgs {
+pub(crate) struct LostNodesArgs {
     /// Name of the StatefulSet
     name: String,
     /// Kubernetes nodes that are permanently lost, including their disks
@@ -31,7 +31,7 @@ pub struct LostNodesArgs {
 }
 
 /// Deletes the pods on the lost Kubernetes nodes, and the claims to local volumes of those nodes.
-pub fn lost(args: &LostNodesArgs) -> Result<(), CliError> {
+pub(crate) fn lost(args: &LostNodesArgs) -> Result<(), CliError> {
     run_in_pod(async |api| delete_stranded_resources(args, api).await)
 }
 

@@ -19,7 +19,7 @@ use crate::cli::CliError;
 
 /// The arguments of `holdfast cluster secrets`.
 #[derive(Debug, Args)]
-pub struct SecretsArgs {
+pub(crate) struct SecretsArgs {
     /// Name of the Secret for the node certificates and keys
     ///
     /// The CA's key is stored in a second Secret, NAME-ca, which the members do not need.
@@ -33,7 +33,7 @@ pub struct SecretsArgs {
 }
 
 /// Creates the Secrets that are missing, and leaves existing ones unchanged.
-pub fn secrets(args: &SecretsArgs) -> Result<(), CliError> {
+pub(crate) fn secrets(args: &SecretsArgs) -> Result<(), CliError> {
     if !is_cluster_id(&args.id) {
         return Err(CliError::Usage(format!(
             "--id must consist of 1 to 64 letters, digits, \"-\", \".\" or \"_\", not \"{}\"",

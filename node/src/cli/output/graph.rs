@@ -15,14 +15,18 @@ const ASCII: [char; 9] = ['.', '_', ',', '-', ':', '=', '+', '*', '#'];
 
 /// How far back a graph goes.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct GraphPeriod {
+pub(crate) struct GraphPeriod {
     /// Draw this period, such as 90m, 6h or 30d
     #[arg(long = "last", value_name = "PERIOD", default_value = "25h", value_parser = human::parse_period)]
     seconds: u64,
 }
 
 /// Requests a time series from the node.
-pub fn fetch(node: &NodeArgs, of: QualityQueryTarget, period: GraphPeriod) -> Result<SeriesReport, CliError> {
+pub(crate) fn fetch(
+    node: &NodeArgs,
+    of: QualityQueryTarget,
+    period: GraphPeriod,
+) -> Result<SeriesReport, CliError> {
     let seconds = period.seconds;
     match request::request_reply(node, Request::Series { of, seconds })? {
         Reply::Series(report) => Ok(*report),
@@ -31,7 +35,7 @@ pub fn fetch(node: &NodeArgs, of: QualityQueryTarget, period: GraphPeriod) -> Re
 }
 
 /// The rows of the graph, with block characters if the locale has them.
-pub fn rows(report: &SeriesReport) -> Vec<String> {
+pub(crate) fn rows(report: &SeriesReport) -> Vec<String> {
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"]
         .into_iter()
         .find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));

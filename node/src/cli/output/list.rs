@@ -12,7 +12,7 @@ use crate::cli::CliError;
 
 /// How a list is printed: as a table unless one of these is set.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct ListFormat {
+pub(crate) struct ListFormat {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -23,7 +23,7 @@ pub struct ListFormat {
 
 /// A list being printed. Nothing is printed before the first row or the end, so a failed request leaves no
 /// partial header.
-pub struct ListPrinter<T, const N: usize> {
+pub(crate) struct ListPrinter<T, const N: usize> {
     format: ListFormat,
     /// The noun for one row, used in the count below a table.
     noun: Option<&'static str>,
@@ -35,7 +35,7 @@ pub struct ListPrinter<T, const N: usize> {
 
 impl<T: Serialize + DeserializeOwned, const N: usize> ListPrinter<T, N> {
     /// Starts a list. `cells` converts an item to a row of `table`.
-    pub fn new(
+    pub(crate) fn new(
         format: ListFormat,
         noun: &'static str,
         table: TextTable<N>,
@@ -45,12 +45,12 @@ impl<T: Serialize + DeserializeOwned, const N: usize> ListPrinter<T, N> {
     }
 
     /// Omits the count below the table. For a partial list, it could be misread as the total.
-    pub fn without_count(self) -> Self {
+    pub(crate) fn without_count(self) -> Self {
         Self { noun: None, ..self }
     }
 
     /// Adds a row. JSON output has one row per line.
-    pub fn row(&mut self, row: &T) -> Result<(), CliError> {
+    pub(crate) fn row(&mut self, row: &T) -> Result<(), CliError> {
         self.count += 1;
         if self.format.json {
             self.output.text(if self.count == 1 { "[\n" } else { ",\n" })?;
@@ -67,13 +67,13 @@ impl<T: Serialize + DeserializeOwned, const N: usize> ListPrinter<T, N> {
     }
 
     /// Prints all `rows` and ends the list.
-    pub fn all(mut self, rows: &[T]) -> Result<(), CliError> {
+    pub(crate) fn all(mut self, rows: &[T]) -> Result<(), CliError> {
         rows.iter().try_for_each(|row| self.row(row))?;
         self.finish()
     }
 
     /// Ends the list.
-    pub fn finish(mut self) -> Result<(), CliError> {
+    pub(crate) fn finish(mut self) -> Result<(), CliError> {
         if self.format.json {
             self.output.line(if self.count == 0 { "[]" } else { "\n]" })?;
         } else if !self.format.csv {

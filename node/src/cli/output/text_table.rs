@@ -12,7 +12,7 @@ const MEASURED_ROWS: usize = 500;
 
 /// The alignment of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Align {
+pub(crate) enum Align {
     /// For text.
     Left,
     /// For numbers.
@@ -21,7 +21,7 @@ pub enum Align {
 
 /// A table being written.
 #[derive(Debug)]
-pub struct TextTable<const N: usize> {
+pub(crate) struct TextTable<const N: usize> {
     aligns: [Align; N],
     widths: [usize; N],
     /// The header and the first rows, buffered until the widths are known.
@@ -30,13 +30,13 @@ pub struct TextTable<const N: usize> {
 
 impl<const N: usize> TextTable<N> {
     /// Creates a table from the title and alignment of each column.
-    pub fn new(columns: [(&str, Align); N]) -> Self {
+    pub(crate) fn new(columns: [(&str, Align); N]) -> Self {
         let head = columns.map(|(title, _)| title.to_owned());
         Self { aligns: columns.map(|(_, align)| align), widths: [0; N], waiting: Some(vec![head]) }
     }
 
     /// Adds a row.
-    pub fn row(&mut self, row: [String; N], output: &mut BufferedStdout) -> Result<(), CliError> {
+    pub(crate) fn row(&mut self, row: [String; N], output: &mut BufferedStdout) -> Result<(), CliError> {
         // Some cells contain text from a peer, so escape terminal control characters.
         let row = row.map(|cell| names::printable(&cell));
         match &mut self.waiting {
@@ -49,7 +49,7 @@ impl<const N: usize> TextTable<N> {
     }
 
     /// Writes the rows that are still buffered.
-    pub fn finish(mut self, output: &mut BufferedStdout) -> Result<(), CliError> {
+    pub(crate) fn finish(mut self, output: &mut BufferedStdout) -> Result<(), CliError> {
         self.flush_buffered_rows(output)
     }
 

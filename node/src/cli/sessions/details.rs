@@ -23,7 +23,7 @@ struct SessionWithTimeSeries {
 }
 
 /// Shows the one session that `query` selects, either as `TUNNEL/SESSION` IDs or as a search term.
-pub fn show(node: &NodeArgs, query: &str, period: GraphPeriod, json: bool) -> Result<(), CliError> {
+pub(crate) fn show(node: &NodeArgs, query: &str, period: GraphPeriod, json: bool) -> Result<(), CliError> {
     let info = find(node, query)?;
     // Omit the graph if the request fails: the session may have ended meanwhile, or the node may run an older
     // release.

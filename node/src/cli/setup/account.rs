@@ -20,7 +20,7 @@ const PASSWORD_CHARACTERS_MIN: usize = 12;
 const NAME_BYTES_MAX: usize = 64;
 
 #[derive(Debug, Subcommand)]
-pub enum AccountCommand {
+pub(crate) enum AccountCommand {
     /// Print an [[account]] section with a password for the console
     ///
     /// The password comes from --password-file, from HOLDFAST_ACCOUNT_PASSWORD or from the terminal. Without
@@ -50,7 +50,7 @@ pub enum AccountCommand {
 }
 
 #[derive(Debug, Args)]
-pub struct AccountArgs {
+pub(crate) struct AccountArgs {
     /// Name of the person or program, for the audit log
     #[arg(value_parser = parse_name)]
     name: String,
@@ -62,7 +62,7 @@ pub struct AccountArgs {
     expires: Option<OffsetDateTime>,
 }
 
-pub fn run(command: AccountCommand) -> Result<(), CliError> {
+pub(crate) fn run(command: AccountCommand) -> Result<(), CliError> {
     let (account, keys) = match command {
         AccountCommand::Password { account, password_file } => {
             let hash = credentials::hash_password(&choose_password(password_file)?, credentials::ITERATIONS);

@@ -15,7 +15,7 @@ use crate::cli::{CliError, output};
 
 /// Where BIRD logs.
 #[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
-pub enum BirdLogTarget {
+pub(crate) enum BirdLogTarget {
     /// Log to syslog
     #[default]
     Syslog,
@@ -24,7 +24,7 @@ pub enum BirdLogTarget {
 }
 
 /// Prints BIRD's configuration for the node that runs with `file`, or writes it to `output`.
-pub fn bird_config(file: &Path, log: BirdLogTarget, output: Option<&Path>) -> Result<(), CliError> {
+pub(crate) fn bird_config(file: &Path, log: BirdLogTarget, output: Option<&Path>) -> Result<(), CliError> {
     let config = crate::cli::load_config(file)?;
     let log = match log {
         BirdLogTarget::Syslog => "syslog",
@@ -48,7 +48,7 @@ pub fn bird_config(file: &Path, log: BirdLogTarget, output: Option<&Path>) -> Re
 /// Runs the watch process for the node that is configured in `file`, until a signal arrives.
 ///
 /// Only `file` itself is read. The files that it refers to, such as keys, may not exist in BIRD's container.
-pub fn watch(file: &Path) -> Result<(), CliError> {
+pub(crate) fn watch(file: &Path) -> Result<(), CliError> {
     let config = Config::load_alone(file)?;
     if config.anycast.is_none() {
         return Err(unsuitable_config_error(file, &BirdConfigError::NoAnycast));

@@ -24,7 +24,7 @@ use crate::cli::{CliError, output};
 
 /// Checks `file` together with the environment variables. Also checks the requirements on this host, unless
 /// `other_host` is set.
-pub fn check(file: &Path, other_host: bool, for_rollback: bool, json: bool) -> Result<(), CliError> {
+pub(crate) fn check(file: &Path, other_host: bool, for_rollback: bool, json: bool) -> Result<(), CliError> {
     let result = match other_host {
         true => Config::load_to_check(file, None, |_| Vec::new()),
         false => Config::load_to_check(file, Some(credentials::validate), host_errors)
@@ -112,7 +112,7 @@ fn draining(file: &Path) -> Option<Config> {
 }
 
 /// Prints warnings about settings that are valid but probably unintended.
-pub fn print_warnings(file: &Path, config: &Config) {
+pub(crate) fn print_warnings(file: &Path, config: &Config) {
     warn_about_permissions(file);
     let mut warnings = config.warnings();
     warnings.extend(stray_variables(environment()));

@@ -8,7 +8,7 @@ use std::path::Path;
 use nix::unistd::geteuid;
 
 /// If running as root, gives the file the owner and group of its directory.
-pub fn chown_to_directory_owner(file: &File, path: &Path) -> std::io::Result<()> {
+pub(crate) fn chown_to_directory_owner(file: &File, path: &Path) -> std::io::Result<()> {
     if !geteuid().is_root() {
         return Ok(());
     }
@@ -18,7 +18,7 @@ pub fn chown_to_directory_owner(file: &File, path: &Path) -> std::io::Result<()>
 
 /// Returns a warning with the `chown` command to run, if the owner of the file's directory cannot read the
 /// file.
-pub fn unreadable_warning(path: &Path) -> Option<String> {
+pub(crate) fn unreadable_warning(path: &Path) -> Option<String> {
     let dir = parent_directory(path);
     let (file, owner) = (fs::metadata(path).ok()?, fs::metadata(dir).ok()?);
     let mode = file.permissions().mode();

@@ -15,7 +15,7 @@ use crate::cli::{CliError, output};
 
 /// The LNS whose configuration is converted.
 #[derive(Debug, Subcommand)]
-pub enum ImportCommand {
+pub(crate) enum ImportCommand {
     /// Convert an l2tpns startup-config file
     ///
     /// The ip_pool and users files are read from the same directory.
@@ -28,7 +28,7 @@ pub enum ImportCommand {
 
 /// The input and output files of `holdfast import`.
 #[derive(Debug, Args)]
-pub struct ImportArgs {
+pub(crate) struct ImportArgs {
     /// Configuration file to convert
     file: PathBuf,
     /// Write the result to this new file, with mode 0600 [default: standard output]
@@ -37,7 +37,7 @@ pub struct ImportArgs {
 }
 
 /// Writes the converted configuration, and lists on standard error what could not be converted.
-pub fn run(command: ImportCommand) -> Result<(), CliError> {
+pub(crate) fn run(command: ImportCommand) -> Result<(), CliError> {
     let (format, args) = match command {
         ImportCommand::L2tpns(args) => (SourceFormat::L2tpns, args),
         ImportCommand::AccelPpp(args) => (SourceFormat::AccelPpp, args),

@@ -17,7 +17,7 @@ const ALPHABET: &[u8] = b"abcdefghijkmnpqrstuvwxyzABCDEFGHJKLMNPQRSTUVWXYZ234567
 const SECRET_LENGTH: usize = 24;
 
 /// Writes `file`, which must not exist.
-pub fn init(file: &Path) -> Result<(), CliError> {
+pub(crate) fn init(file: &Path) -> Result<(), CliError> {
     write_new(file, &starter(&random_secret(), &random_secret()))?;
     let shown = file.display();
     output::print(format_args!(
@@ -31,7 +31,7 @@ pub fn init(file: &Path) -> Result<(), CliError> {
 
 /// Writes a configuration file that only its owner can read, and creates its directory. The file must not
 /// exist.
-pub fn write_new(file: &Path, text: &str) -> Result<(), CliError> {
+pub(crate) fn write_new(file: &Path, text: &str) -> Result<(), CliError> {
     let shown = file.display();
     if let Some(dir) = file.parent().filter(|dir| !dir.as_os_str().is_empty()) {
         fs::create_dir_all(dir).map_err(|error| {
@@ -51,7 +51,7 @@ pub fn write_new(file: &Path, text: &str) -> Result<(), CliError> {
 }
 
 /// Returns the error for an existing file, which is never overwritten.
-pub fn already_exists_error(file: &Path) -> CliError {
+pub(crate) fn already_exists_error(file: &Path) -> CliError {
     CliError::Failure(format!(
         "{} already exists and was not changed; choose another file name, or remove the file first",
         file.display()
@@ -59,7 +59,7 @@ pub fn already_exists_error(file: &Path) -> CliError {
 }
 
 /// Returns a random alphanumeric secret, which never needs escaping.
-pub fn random_secret() -> String {
+pub(crate) fn random_secret() -> String {
     let mut random = rand::rng();
     (0..SECRET_LENGTH).map(|_| char::from(ALPHABET[random.random_range(0..ALPHABET.len())])).collect()
 }

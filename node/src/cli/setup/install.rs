@@ -25,7 +25,7 @@ const BIRD_SHIPPED: &str = "/usr/share/bird2/bird.conf";
 
 type Files = BTreeMap<String, String>;
 
-pub fn run(archive: &Path) -> Result<(), CliError> {
+pub(crate) fn run(archive: &Path) -> Result<(), CliError> {
     let unusable = |error| {
         CliError::Failure(format!(
             "cannot use {} as an archive of \"holdfast setup\": {error}",

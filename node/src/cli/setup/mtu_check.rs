@@ -16,7 +16,7 @@ const DEFAULT_ROUTE_TARGETS: (Ipv4Addr, Ipv6Addr) =
 type EgressPath = (String, SocketAddr, u16);
 
 /// Returns a warning if the smallest path MTU is too small for `[ppp] mtu`.
-pub fn small_mtu_warning(config: &Config) -> Option<String> {
+pub(crate) fn small_mtu_warning(config: &Config) -> Option<String> {
     let inner_mtu = |(_, peer, mtu): &EgressPath| inner_mtu::inner_mtu(*mtu, inner_mtu::overhead(peer));
     let egress = egress_paths(config).into_iter().min_by_key(inner_mtu)?;
     let (inner_mtu, wanted) = (inner_mtu(&egress), config.ppp.mtu);

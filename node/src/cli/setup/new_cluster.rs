@@ -33,7 +33,7 @@ const SECRET_VARIABLE: &str = "HOLDFAST_TUNNEL_SECRET";
 type Files = BTreeMap<String, Vec<u8>>;
 
 #[derive(Debug, Args)]
-pub struct SetupArgs {
+pub(crate) struct SetupArgs {
     /// Directory for the files; it must be new or empty
     #[arg(default_value = "holdfast-cluster")]
     dir: PathBuf,
@@ -51,7 +51,7 @@ pub struct SetupArgs {
     update: bool,
 }
 
-pub fn run(args: SetupArgs) -> Result<(), CliError> {
+pub(crate) fn run(args: SetupArgs) -> Result<(), CliError> {
     if args.update { update(&args.dir, args.plan) } else { create(args) }
 }
 

@@ -24,13 +24,13 @@ const PFS_GROUPS: &str = "modp2048-ecp256-ecp384-ecp521-x25519-modp3072-modp4096
 const REPLAY_WINDOW: u32 = 1024;
 
 #[derive(Debug, Subcommand)]
-pub enum IpsecCommand {
+pub(crate) enum IpsecCommand {
     /// Generate the strongSwan connections (swanctl.conf) for this node
     SwanctlConfig(SwanctlArgs),
 }
 
 #[derive(Debug, Args)]
-pub struct SwanctlArgs {
+pub(crate) struct SwanctlArgs {
     /// Configuration file of the node
     #[arg(long, value_name = "FILE", default_value = STANDARD_FILE)]
     config: PathBuf,
@@ -51,7 +51,7 @@ enum InterfaceKind {
     Vti,
 }
 
-pub fn run(IpsecCommand::SwanctlConfig(args): &IpsecCommand) -> Result<(), CliError> {
+pub(crate) fn run(IpsecCommand::SwanctlConfig(args): &IpsecCommand) -> Result<(), CliError> {
     let config = crate::cli::load_config(&args.config)?;
     if config.uses_routed_ipsec() && args.gateway.is_empty() {
         let text = "ipsec = \"routed\" needs an IPsec tunnel; add --gateway LOCAL,REMOTE for each gateway";
@@ -67,7 +67,7 @@ pub fn run(IpsecCommand::SwanctlConfig(args): &IpsecCommand) -> Result<(), CliEr
 }
 
 /// Returns the IPsec line of `holdfast status`.
-pub fn summary(status: &IpsecStatus) -> String {
+pub(crate) fn summary(status: &IpsecStatus) -> String {
     let mut parts = vec![
         format!(
             "{}, {} without an SA or route",

@@ -19,7 +19,7 @@ const FORMAT: u32 = 1;
 const NEVER_INCLUDED: [&str; 6] =
     ["secrets", "logs", "call history", "BIRD's configuration", "IPsec state", "firewall rules"];
 
-pub struct Archive {
+pub(super) struct Archive {
     created: OffsetDateTime,
     files: BTreeMap<String, String>,
     /// The reason for each file that is missing or incomplete.
@@ -27,13 +27,13 @@ pub struct Archive {
 }
 
 /// The name of the archive's only directory.
-pub fn name(created: OffsetDateTime) -> String {
+pub(super) fn name(created: OffsetDateTime) -> String {
     let (hour, minute, second) = created.to_hms();
     format!("holdfast-support-{}T{hour:02}{minute:02}{second:02}Z", created.date())
 }
 
 impl Archive {
-    pub fn new(collected: Files, personal: PersonalData, created: OffsetDateTime) -> Self {
+    pub(super) fn new(collected: Files, personal: PersonalData, created: OffsetDateTime) -> Self {
         let (mut files, mut missing, mut redactor) =
             (BTreeMap::new(), BTreeMap::new(), Redactor::new(personal));
         for (_, file) in collected.iter().filter(|(path, _)| path.ends_with(CONFIG_FILE)) {
@@ -60,12 +60,12 @@ impl Archive {
         Self { created, files, missing }
     }
 
-    pub fn file_count(&self) -> u64 {
+    pub(crate) fn file_count(&self) -> u64 {
         self.files.len() as u64
     }
 
     /// Describes what is missing, with one line for each reason.
-    pub fn gaps(&self) -> impl Iterator<Item = String> {
+    pub(super) fn gaps(&self) -> impl Iterator<Item = String> {
         let mut by_reason = BTreeMap::<_, Vec<&str>>::new();
         for (path, reason) in &self.missing {
             by_reason.entry(reason).or_default().push(path);
@@ -73,7 +73,7 @@ impl Archive {
         by_reason.into_iter().map(|(reason, paths)| format!("missing {}: {reason}", paths.join(", ")))
     }
 
-    pub fn write(&self, to: impl Write) -> io::Result<()> {
+    pub(super) fn write(&self, to: impl Write) -> io::Result<()> {
         let mut tar = tar::Builder::new(GzEncoder::new(to, Compression::default()));
         for (path, text) in &self.files {
             let mut header = tar::Header::new_gnu();

@@ -17,7 +17,7 @@ use super::local_node::LocalNode;
 use crate::cli::CliError;
 
 /// Each file by its path in the archive, or the reason why it is missing.
-pub type Files = BTreeMap<String, Result<SupportFile, String>>;
+pub(super) type Files = BTreeMap<String, Result<SupportFile, String>>;
 type Response = Result<Vec<Reply>, String>;
 
 /// Longer than the daemon waits for a member.
@@ -30,7 +30,7 @@ const CLUSTER_FILE: &str = "cluster.json";
 const TIMELINE_FILE: &str = "timeline.json";
 const OTHER_RELEASE: &str = "the daemon runs another release, which does not support this request";
 
-pub fn collect(local: &LocalNode, personal: PersonalData) -> Files {
+pub(super) fn collect(local: &LocalNode, personal: PersonalData) -> Files {
     let mut responses = ask_all(local, first_requests(personal));
     let mut take = |name| responses.remove(name).expect("each request has a response");
     let (own, status, cluster) = (facts(take(OWN_FACTS)), take(STATUS_FILE), take(CLUSTER_FILE));

@@ -11,14 +11,14 @@ use holdfast_telemetry::redaction::PersonalData;
 use crate::cli::{CliError, NodeArgs, socket_selection};
 
 /// Each part that is unknown has the reason instead.
-pub struct LocalNode {
+pub(crate) struct LocalNode {
     pub socket: Result<PathBuf, String>,
     storage: Result<Config, String>,
     config: Result<LenientConfig, String>,
 }
 
 impl LocalNode {
-    pub fn find(args: &NodeArgs) -> Result<Self, CliError> {
+    pub(super) fn find(args: &NodeArgs) -> Result<Self, CliError> {
         if let Some(file) = &args.config {
             return Ok(Self::configured(LenientConfig::load(file)));
         }
@@ -43,7 +43,7 @@ impl LocalNode {
     }
 
     /// Stands in for a daemon that does not answer. The node's ID is 0 if it is unknown.
-    pub fn facts(&self, personal: PersonalData) -> SupportFacts {
+    pub(super) fn facts(&self, personal: PersonalData) -> SupportFacts {
         let (config, mut jobs) = (self.config.as_ref(), Jobs::begin());
         for (name, job) in host_files(config.ok().and_then(LenientConfig::bird_socket), personal) {
             jobs.add(name, job);
@@ -58,7 +58,7 @@ impl LocalNode {
         }
     }
 
-    pub fn stored_timeline(&self, query: TimelineQuery) -> Result<TimelineReport, String> {
+    pub(crate) fn stored_timeline(&self, query: TimelineQuery) -> Result<TimelineReport, String> {
         let (config, mut jobs) = (self.storage.clone()?, Jobs::<(), _>::begin());
         jobs.add((), move || {
             let directory = &config.node.data_dir;

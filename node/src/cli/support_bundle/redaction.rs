@@ -17,7 +17,7 @@ use serde_json::{Map, Value};
 
 use rules::Rule;
 
-pub struct Redactor {
+pub(crate) struct Redactor {
     personal: PersonalData,
     /// Aliases are serial numbers, because a digest would let its reader test guesses.
     aliases: HashMap<String, usize>,
@@ -27,7 +27,7 @@ pub struct Redactor {
 }
 
 /// Keeps the position of a panic of the session table, but not its message, which can quote a row with keys.
-pub fn without_panic_message(text: &str) -> String {
+pub(crate) fn without_panic_message(text: &str) -> String {
     match text.find("(panic)").and_then(|start| Some(start + text[start..].find(':')?)) {
         Some(end) => format!("{}: {WITHHELD}", &text[..end]),
         None => text.to_owned(),
@@ -35,21 +35,21 @@ pub fn without_panic_message(text: &str) -> String {
 }
 
 impl Redactor {
-    pub fn new(personal: PersonalData) -> Self {
+    pub(super) fn new(personal: PersonalData) -> Self {
         let reasons = (0..=u8::MAX).filter_map(|number| Why::try_from(i32::from(number)).ok());
         let causes = reasons.map(|why| describe_reason(why).cause).collect();
         Self { personal, aliases: HashMap::new(), profiles: HashSet::new(), causes }
     }
 
     /// Notes the names of the `[[lac]]` sections that a redacted configuration shows.
-    pub fn note_profiles(&mut self, config: &str) {
+    pub(crate) fn note_profiles(&mut self, config: &str) {
         let config: toml_edit::DocumentMut = config.parse().unwrap_or_default();
         let lacs = config.get("lac").and_then(|lacs| lacs.as_array_of_tables());
         let names = lacs.into_iter().flatten().filter_map(|lac| lac.get("name")?.as_str());
         self.profiles.extend(names.map(str::to_owned));
     }
 
-    pub fn file(&mut self, path: &str, file: SupportFile) -> String {
+    pub(super) fn file(&mut self, path: &str, file: SupportFile) -> String {
         match file {
             SupportFile::Redacted(text) => text,
             SupportFile::Metrics(page) => page.lines().map(|line| self.metric(line) + "\n").collect(),

@@ -24,12 +24,12 @@ const UNFINALIZED_VERSION: u32 = 11;
 
 /// Changes the data directory of node 1 as a start of the previous release would, if its own upgrade from 05707f7
 /// was never finalized. Returns the table version.
-pub fn run_previous_release(cluster: &TestCluster) -> u32 {
+pub(crate) fn run_previous_release(cluster: &TestCluster) -> u32 {
     raise_table_to(cluster, UNFINALIZED_VERSION)
 }
 
 /// Starts and stops the table of node 1 as a release with this table version would. Returns the resulting version.
-pub fn raise_table_to(cluster: &TestCluster, version: u32) -> u32 {
+pub(crate) fn raise_table_to(cluster: &TestCluster, version: u32) -> u32 {
     let (node, log) = (NodeId::new(1), DiskLog::open(&cluster.path("1")).unwrap());
     let (mut replica, _) = Replica::open(ReplicaConfig::single(node, rand::random()), log).unwrap();
     replica.set_version_ceiling(VersionCeiling::At(version));
@@ -41,7 +41,7 @@ pub fn raise_table_to(cluster: &TestCluster, version: u32) -> u32 {
     replica.table().version()
 }
 
-pub fn standalone() -> TestCluster {
+pub(crate) fn standalone() -> TestCluster {
     let cluster = TestCluster::new();
     let mut config = fs::read_to_string(cluster.path("1.toml")).unwrap();
     config.replace_range(config.find("\n[cluster]").unwrap()..config.find("\n[[pool]]").unwrap(), "");

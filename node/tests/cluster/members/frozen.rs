@@ -17,7 +17,7 @@ use crate::test_lac::connect_lac;
 
 /// Starts a node whose session table panics on the call that [`trigger`] places. `stage` says where: in
 /// `apply` (applying the log entry) or in `derive` (updating the state derived from the table).
-pub fn start_faulty(cluster: &TestCluster, node: u8, stage: &str) -> Process {
+pub(crate) fn start_faulty(cluster: &TestCluster, node: u8, stage: &str) -> Process {
     let log = File::create(cluster.path(&format!("{node}.log"))).expect("a log");
     let mut command = cluster.command(&["run", "--config", &format!("{node}.toml")]);
     command.env(VARIABLE, format!("{stage}:513"));
@@ -25,7 +25,7 @@ pub fn start_faulty(cluster: &TestCluster, node: u8, stage: &str) -> Process {
 }
 
 /// Places the call that causes the panic at node 1, and waits until `nodes` have panicked.
-pub fn trigger(cluster: &TestCluster, nodes: &[u8]) -> ConnectedLac {
+pub(crate) fn trigger(cluster: &TestCluster, nodes: &[u8]) -> ConnectedLac {
     let mut caller = connect_lac(&cluster.address(1), 2);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);

@@ -13,7 +13,7 @@ const POLL: Duration = Duration::from_millis(2);
 
 /// The mock LNS's state, which tests can read and change.
 #[derive(Default)]
-pub struct MockLnsState {
+pub(crate) struct MockLnsState {
     /// The tunnels by the caller's tunnel ID, which the mock also uses as its own. Clearing the map simulates
     /// a restart.
     pub tunnels: BTreeMap<TunnelId, (Connection, SocketAddr)>,
@@ -25,7 +25,7 @@ pub struct MockLnsState {
 }
 
 /// A mock next LNS. Its thread ends on drop.
-pub struct MockLns {
+pub(crate) struct MockLns {
     /// The address that receives SCCRQs.
     pub address: SocketAddr,
     state: Arc<Mutex<MockLnsState>>,
@@ -33,7 +33,7 @@ pub struct MockLns {
 
 impl MockLns {
     /// With `other_port`, everything after the SCCRQ uses a second socket.
-    pub fn start(ip: &str, other_port: bool) -> Self {
+    pub(crate) fn start(ip: &str, other_port: bool) -> Self {
         let bind = || UdpSocket::bind((ip, 0)).expect("a loopback address");
         let sockets: Vec<_> = (0..=u8::from(other_port)).map(|_| bind()).collect();
         let address = sockets[0].local_addr().expect("it is bound");
@@ -47,7 +47,7 @@ impl MockLns {
         Self { address, state }
     }
 
-    pub fn state(&self) -> MutexGuard<'_, MockLnsState> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, MockLnsState> {
         self.state.lock().expect("the lock is not poisoned")
     }
 }

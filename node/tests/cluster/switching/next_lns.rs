@@ -25,7 +25,7 @@ use crate::test_lac::connect_lac;
 const USER: &str = "257";
 const MIKROTIK_RATE_LIMIT: u8 = 8;
 
-pub fn start(cluster: &TestCluster, sections: &str) -> Process {
+pub(crate) fn start(cluster: &TestCluster, sections: &str) -> Process {
     let (dir, address) = (cluster.dir.path().display(), cluster.address(4));
     let file = cluster.path("4.toml");
     let config = format!(
@@ -45,7 +45,7 @@ fn forward_to(endpoint: impl std::fmt::Display, more: &str) -> String {
     format!("[[forward]]\nname = \"shop\"\nlacs = [\"any\"]\nendpoints = [\"{endpoint}\"]\n{more}")
 }
 
-pub fn lac(cluster: &TestCluster) -> ConnectedLac {
+pub(crate) fn lac(cluster: &TestCluster) -> ConnectedLac {
     let mut caller = connect_lac(&cluster.address(4), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller
@@ -81,7 +81,7 @@ impl TunnelSwitchWithRadius {
 }
 
 /// Sends a CoA or Disconnect request for [`USER`], and returns the code of the answer and its Error-Cause.
-pub fn request(
+pub(crate) fn request(
     cluster: &TestCluster,
     code: Code,
     fill: impl FnOnce(&mut Builder) -> &mut Builder,
@@ -102,7 +102,7 @@ pub fn request(
     (answer.code(), cause.and_then(|cause| cause.u32().ok()))
 }
 
-pub fn until_why_contains(cluster: &TestCluster, words: &str) {
+pub(crate) fn until_why_contains(cluster: &TestCluster, words: &str) {
     cluster.until(words, || {
         text(&cluster.holdfast(&["why", USER, "--config", "4.toml"]).stdout).contains(words)
     });

@@ -11,16 +11,16 @@ use crate::fixture::TestCluster;
 
 /// WebDriver's name for a reference to an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
-pub const ENTER: &str = "\u{e007}";
+pub(super) const ENTER: &str = "\u{e007}";
 
-pub struct Browser<'a> {
+pub(super) struct Browser<'a> {
     cluster: &'a TestCluster,
     session: HttpClient,
     _driver: Process,
 }
 
 impl<'a> Browser<'a> {
-    pub fn start(cluster: &'a TestCluster) -> Self {
+    pub(super) fn start(cluster: &'a TestCluster) -> Self {
         let port = unused_port().unwrap();
         let mut command = Command::new("chromedriver");
         let driver = Process::start(
@@ -51,11 +51,11 @@ impl<'a> Browser<'a> {
         Self { cluster, session, _driver: driver }
     }
 
-    pub fn go(&self, url: &str) {
+    pub(super) fn go(&self, url: &str) {
         self.command("/url", json!({ "url": url })).unwrap();
     }
 
-    pub fn resize(&self, width: u32, height: u32) {
+    pub(super) fn resize(&self, width: u32, height: u32) {
         let size = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
         self.command(
             "/goog/cdp/execute",
@@ -65,34 +65,34 @@ impl<'a> Browser<'a> {
     }
 
     /// The value of a JavaScript expression; null while the page changes.
-    pub fn evaluate(&self, expression: &str) -> Value {
+    pub(super) fn evaluate(&self, expression: &str) -> Value {
         self.command("/execute/sync", json!({ "script": format!("return {expression}"), "args": [] }))
             .unwrap_or_default()
     }
 
     /// The visible text of the first element that a CSS selector matches.
-    pub fn text(&self, selector: &str) -> String {
+    pub(super) fn text(&self, selector: &str) -> String {
         self.evaluate(&format!("document.querySelector({selector:?})?.innerText"))
             .as_str()
             .unwrap_or_default()
             .to_owned()
     }
 
-    pub fn until_shows(&self, selector: &str, text: &str) {
+    pub(super) fn until_shows(&self, selector: &str, text: &str) {
         self.cluster.until(&format!("{selector} shows {text:?}"), || self.text(selector).contains(text));
     }
 
-    pub fn click(&self, selector: &str) {
+    pub(super) fn click(&self, selector: &str) {
         self.act(selector, "click", &json!({}));
     }
 
-    pub fn type_into(&self, selector: &str, keys: &str) {
+    pub(super) fn type_into(&self, selector: &str, keys: &str) {
         self.act(selector, "clear", &json!({}));
         self.act(selector, "value", &json!({ "text": keys }));
     }
 
     /// Presses keys wherever the focus is.
-    pub fn press(&self, keys: &str) {
+    pub(super) fn press(&self, keys: &str) {
         let strokes: Vec<Value> = keys
             .chars()
             .flat_map(|key| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key })))
@@ -105,12 +105,12 @@ impl<'a> Browser<'a> {
     }
 
     /// The cookies of the current page, with their attributes.
-    pub fn cookies(&self) -> Vec<Value> {
+    pub(super) fn cookies(&self) -> Vec<Value> {
         self.session.get("/cookie").json()["value"].as_array().unwrap().clone()
     }
 
     /// The errors of scripts and the violations of the content security policy so far.
-    pub fn errors(&self) -> Vec<Value> {
+    pub(super) fn errors(&self) -> Vec<Value> {
         let log = self.command("/se/log", json!({ "type": "browser" })).unwrap();
         log.as_array()
             .unwrap()

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{HttpClient, LacThread, configure};
 use crate::fixture::{TestCluster, stop_all};
 
-pub fn until_offline(cluster: &TestCluster, node: u8, expected: Option<u64>) {
+pub(super) fn until_offline(cluster: &TestCluster, node: u8, expected: Option<u64>) {
     cluster.until(&format!("node {node} reports {expected:?} lost subscribers"), || {
         let output = cluster.holdfast(&["problems", "--json", "--config", &format!("{node}.toml")]);
         serde_json::from_slice::<Vec<Value>>(&output.stdout).is_ok_and(|problems| {

@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 /// Validates `value` against `schema`. `description` is the whole OpenAPI document.
-pub fn check(description: &Value, schema: &Value, value: &Value) -> Result<(), String> {
+pub(super) fn check(description: &Value, schema: &Value, value: &Value) -> Result<(), String> {
     let schema = resolved(description, schema);
     if let Some(choices) = schema["oneOf"].as_array() {
         let errors: Result<Vec<String>, ()> =
@@ -43,7 +43,7 @@ pub fn check(description: &Value, schema: &Value, value: &Value) -> Result<(), S
 }
 
 /// Panics if a `$ref` has no target.
-pub fn check_references(description: &Value, part: &Value) {
+pub(super) fn check_references(description: &Value, part: &Value) {
     match resolved(description, part) {
         _ if part.get("$ref").is_some() => {}
         Value::Object(fields) => fields.values().for_each(|field| check_references(description, field)),

@@ -14,7 +14,7 @@ fn run(cluster: &TestCluster, node: u8, args: &[&str]) -> String {
 }
 
 /// Waits until a node has exactly one event with this kind and code for the node `of`, and returns it.
-pub fn until_once(cluster: &TestCluster, node: u8, (kind, code, of): (&str, &str, u8)) -> Value {
+pub(super) fn until_once(cluster: &TestCluster, node: u8, (kind, code, of): (&str, &str, u8)) -> Value {
     let mut found = Vec::<Value>::new();
     cluster.until(&format!("node {node} has one {kind} {code}"), || {
         found = serde_json::from_str(&run(cluster, node, &["events", "--json", "--kind", kind]))

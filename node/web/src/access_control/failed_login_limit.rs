@@ -17,7 +17,7 @@ const KNOWN_ADDRESSES_MAX: usize = 4_096;
 
 /// An attempt to log in.
 #[derive(Clone, Copy, Debug)]
-pub struct Attempt<'a> {
+pub(crate) struct Attempt<'a> {
     pub name: &'a str,
     pub network: IpAddr,
     pub has_account: bool,
@@ -27,7 +27,7 @@ pub struct Attempt<'a> {
 /// The tokens that an attempt has taken. It counts as a failure until it has succeeded, so that parallel attempts
 /// cannot exceed a limit.
 #[derive(Debug, Default)]
-pub struct Admission {
+pub(super) struct Admission {
     taken: Vec<Budget>,
     /// If the address is over its limit, the time until it no longer is.
     pub address_wait: Option<Duration>,
@@ -35,7 +35,7 @@ pub struct Admission {
 
 /// The budgets of all names and addresses, in constant memory.
 #[derive(Debug)]
-pub struct FailedLogins {
+pub(crate) struct FailedLogins {
     addresses: Throttle,
     accounts: Throttle,
     /// Separate, so that a flood of invented names cannot empty the accounts' buckets through hash collisions.
@@ -62,7 +62,7 @@ enum Budget {
 type BucketKey<'a> = (Budget, Option<&'a str>, Option<IpAddr>);
 
 impl FailedLogins {
-    pub fn new(seed: u128) -> Self {
+    pub(super) fn new(seed: u128) -> Self {
         Self {
             addresses: Throttle::new(seed),
             accounts: Throttle::new(seed),
@@ -73,14 +73,14 @@ impl FailedLogins {
     }
 
     /// Admits an attempt, or returns how long it must wait.
-    pub fn admit(&self, now: Duration, attempt: Attempt<'_>) -> Result<Admission, Duration> {
+    pub(super) fn admit(&self, now: Duration, attempt: Attempt<'_>) -> Result<Admission, Duration> {
         let mut admission = Admission::default();
         self.take_tokens(now, attempt, &mut admission).inspect_err(|_| self.refund(attempt, &admission))?;
         Ok(admission)
     }
 
     /// Records that the password was right.
-    pub fn succeed(&mut self, attempt: Attempt<'_>, admission: &Admission) {
+    pub(super) fn succeed(&mut self, attempt: Attempt<'_>, admission: &Admission) {
         self.refund(attempt, admission);
         let known = (attempt.name.to_owned(), attempt.network);
         self.known_addresses.retain(|other| *other != known);

@@ -13,7 +13,7 @@ use crate::server::Connection;
 
 /// A number of slots, of which each owner can hold only a share.
 #[derive(Debug)]
-pub struct FairShares {
+pub(crate) struct FairShares {
     free: Arc<Semaphore>,
     total: usize,
     share: usize,
@@ -25,12 +25,12 @@ pub struct FairShares {
 
 /// One open stream. Dropping it frees the slot.
 #[derive(Debug)]
-pub struct StreamSlot {
+pub(crate) struct StreamSlot {
     _permits: (OwnedSemaphorePermit, OwnedSemaphorePermit),
 }
 
 impl FairShares {
-    pub fn new(metrics: &Arc<Metrics>, limit: Limit, total: usize, share: usize) -> Self {
+    pub(crate) fn new(metrics: &Arc<Metrics>, limit: Limit, total: usize, share: usize) -> Self {
         Self {
             free: Arc::new(Semaphore::new(total)),
             total,
@@ -46,7 +46,7 @@ impl FairShares {
     ///
     /// An owner's backlog waits in a queue of its own, where it delays no other owner and where its connections
     /// are not protected from eviction.
-    pub async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         owner: &str,
         connection: &Connection,
@@ -67,7 +67,7 @@ impl FairShares {
 
     /// Takes a slot without waiting. Half of the slots are reserved for owners that have none, because a stream
     /// may never end.
-    pub fn open_stream(&self, owner: &str) -> Result<StreamSlot> {
+    pub(crate) fn open_stream(&self, owner: &str) -> Result<StreamSlot> {
         let share = self.share_of(owner);
         let held = self.share - share.available_permits();
         if (held == 0 || self.free.available_permits() > self.total / 2)

@@ -31,16 +31,16 @@ const REALM_ROUTES: &[(&str, &str)] = &[
 
 /// The subscribers that the caller may see. `None` means all.
 #[derive(Debug)]
-pub struct Realms(pub Option<RealmView>);
+pub(crate) struct Realms(pub Option<RealmView>);
 
 impl Realms {
-    pub fn of(web: &WebState, account: &AccountConfig) -> Self {
+    pub(crate) fn of(web: &WebState, account: &AccountConfig) -> Self {
         let realms = account.limits.realms.clone();
         Self(realms.map(|realms| RealmView::new(web.backend().clone(), realms)))
     }
 
     /// Refuses a user of another realm, whether or not that user exists.
-    pub fn require_user(&self, web: &WebState, user: &str) -> Result<()> {
+    pub(crate) fn require_user(&self, web: &WebState, user: &str) -> Result<()> {
         match &self.0 {
             Some(view) if !view.includes_user(user) => {
                 Err(refusal(web, "this token is limited to realms; name a user of one of these realms"))

@@ -26,11 +26,11 @@ use crate::{WebState, audit, credentials, now_unix_s};
 const LOG_TARGET: &str = "holdfast::web::guard";
 
 /// The cookie that proves an earlier login of a browser. It grants only a separate budget of failed logins.
-pub const BROWSER_COOKIE: &str = "holdfast_browser";
+pub(crate) const BROWSER_COOKIE: &str = "holdfast_browser";
 
 /// The content of [`BROWSER_COOKIE`].
 #[derive(Debug, Serialize, Deserialize)]
-pub struct KnownBrowser {}
+pub(crate) struct KnownBrowser {}
 
 impl SignableClaim for KnownBrowser {
     const PURPOSE: &str = "browser";
@@ -38,7 +38,7 @@ impl SignableClaim for KnownBrowser {
 
 /// Runs one password check at a time. Addresses take turns.
 #[derive(Debug)]
-pub struct PasswordChecks {
+pub(crate) struct PasswordChecks {
     failures: Mutex<FailedLogins>,
     turns: FairShares,
     last_duration_us: AtomicU64,
@@ -46,7 +46,7 @@ pub struct PasswordChecks {
 
 impl WebState {
     /// Verifies a login and returns its account.
-    pub async fn check_password(
+    pub(crate) async fn check_password(
         &self,
         connection: &Connection,
         headers: &HeaderMap,
@@ -85,7 +85,7 @@ impl WebState {
     }
 
     /// The name of the account to which the browser has last logged in.
-    pub fn last_account_of_browser(&self, headers: &HeaderMap) -> Option<String> {
+    pub(crate) fn last_account_of_browser(&self, headers: &HeaderMap) -> Option<String> {
         let config = self.config();
         let (account, KnownBrowser {}) = self.keyring.verify(&config, cookie(headers, BROWSER_COOKIE)?)?;
         Some(account.name.clone())
@@ -98,7 +98,7 @@ impl WebState {
 }
 
 impl PasswordChecks {
-    pub fn new(metrics: &Arc<Metrics>) -> Self {
+    pub(super) fn new(metrics: &Arc<Metrics>) -> Self {
         Self {
             failures: Mutex::new(FailedLogins::new(rand::random())),
             turns: FairShares::new(metrics, Limit::WebAccountRequests, 1, 1),

@@ -38,7 +38,7 @@ const LINK_RATE_DIVISOR: u32 = 4;
 /// The rate limiters and concurrency limits for HTTP requests. Each kind of use has its own, so that it cannot
 /// displace another.
 #[derive(Debug)]
-pub struct RequestLimits {
+pub(crate) struct RequestLimits {
     accounts: Throttle,
     links: Throttle,
     linked_graphs: Throttle,
@@ -55,14 +55,14 @@ pub struct RequestLimits {
 /// Divides the requests of one address, so that a script with a revoked token cannot block the login page of a
 /// whole office.
 #[derive(Debug, Hash)]
-pub enum AnonymousRequest {
+pub(crate) enum AnonymousRequest {
     Api,
     InvalidLink,
     Page { last_account: Option<String> },
 }
 
 impl RequestLimits {
-    pub fn new(metrics: &Arc<Metrics>) -> Self {
+    pub(crate) fn new(metrics: &Arc<Metrics>) -> Self {
         metrics.set_limit(Limit::WebRequestSize, BODY_BYTES_MAX as u64);
         metrics.set_limit(Limit::WebLoginFailures, FAILED_LOGIN_RATE.burst.into());
         metrics.set_limit(Limit::WebAccountRequests, RUNNING_PER_ACCOUNT_MAX as u64);
@@ -91,14 +91,14 @@ impl RequestLimits {
 impl WebState {
     /// Rate-limits a request through a signed link to the graph of `subject`. All links of an account share one
     /// limit, which is separate from the account's own.
-    pub fn limit_link_rate(&self, account: &AccountConfig, subject: impl Hash) -> Result<()> {
+    pub(crate) fn limit_link_rate(&self, account: &AccountConfig, subject: impl Hash) -> Result<()> {
         let per_graph = self.requests_per_second().div_ceil(LINK_RATE_DIVISOR);
         self.limit_rate(&self.limits.linked_graphs, (&account.name, subject), per_graph)?;
         self.limit_rate(&self.limits.links, &account.name, self.requests_per_second())
     }
 
     /// Rate-limits an unauthenticated request by its source address.
-    pub fn limit_unauthenticated(&self, client: IpAddr, kind: AnonymousRequest) -> Result<()> {
+    pub(crate) fn limit_unauthenticated(&self, client: IpAddr, kind: AnonymousRequest) -> Result<()> {
         self.limit_rate(&self.limits.anonymous, (client_network(client), kind), self.requests_per_second())
     }
 

@@ -19,12 +19,12 @@ const GROUPS_HEADER: &str = "x-forwarded-groups";
 const USER_BYTES_MAX: usize = 254;
 
 /// Whether a trusted proxy has sent a secret and a user.
-pub fn is_attempted(headers: &HeaderMap) -> bool {
+pub(crate) fn is_attempted(headers: &HeaderMap) -> bool {
     headers.contains_key(SECRET_HEADER) && headers.get(USER_HEADER).is_some_and(|user| !user.is_empty())
 }
 
 /// Returns `None` if the request does not attempt a single sign-on.
-pub fn authenticate(config: &Config, headers: &HeaderMap) -> Result<Option<AuthenticatedAccount>> {
+pub(super) fn authenticate(config: &Config, headers: &HeaderMap) -> Result<Option<AuthenticatedAccount>> {
     let Some(web) = config.web.as_ref().filter(|_| is_attempted(headers)) else {
         return Ok(None);
     };

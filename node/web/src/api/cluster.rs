@@ -16,7 +16,7 @@ use super::{ApiRouter, Audit, WebStateExtractor};
 use crate::access_control::AuthenticatedAccount;
 use crate::error::{Body, Query, RequestFailure, Result};
 
-pub fn routes() -> ApiRouter {
+pub(super) fn routes() -> ApiRouter {
     ApiRouter::new()
         .routes(routes!(account))
         .routes(routes!(status))

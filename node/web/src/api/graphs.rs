@@ -23,7 +23,7 @@ use crate::{WebState, graph};
 
 const LAST_DEFAULT: &str = "25h";
 
-pub fn routes() -> ApiRouter {
+pub(super) fn routes() -> ApiRouter {
     ApiRouter::new()
         .routes(routes!(graph))
         .routes(routes!(signed_links::create_link))
@@ -33,7 +33,7 @@ pub fn routes() -> ApiRouter {
 /// The format of a graph.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Format {
+pub(super) enum Format {
     Json,
     Svg,
     Csv,
@@ -141,6 +141,6 @@ async fn graph(
     choice.render(&web, format, &events).await
 }
 
-pub fn period(name: &str, text: &str) -> Result<u64> {
+pub(super) fn period(name: &str, text: &str) -> Result<u64> {
     human::parse_period(text).map_err(|text| RequestFailure::bad_request(format!("{name} {text}")))
 }

@@ -17,7 +17,7 @@ use crate::error::{Query, RequestFailure, Result};
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
 
-pub fn routes() -> ApiRouter {
+pub(super) fn routes() -> ApiRouter {
     ApiRouter::new()
         .routes(routes!(sessions))
         .routes(routes!(tunnels))

@@ -45,7 +45,7 @@ const RATE_DEFAULT: &str = "20/s";
 /// Problems by their [`Condition::identity`].
 type Problems = BTreeMap<(u64, String, String), Condition>;
 
-pub fn routes() -> ApiRouter {
+pub(super) fn routes() -> ApiRouter {
     ApiRouter::new().routes(routes!(events)).routes(routes!(trace)).routes(routes!(disconnect_lac))
 }
 

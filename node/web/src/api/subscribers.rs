@@ -21,7 +21,7 @@ use crate::error::{Body, Path, Query, RequestFailure, Result};
 const REALM_NOTE: &str = "This token is limited to realms, so the answer does not consider the LAC, the nodes, or \
                           the line's loss and latency.";
 
-pub fn routes() -> ApiRouter {
+pub(super) fn routes() -> ApiRouter {
     ApiRouter::new()
         .routes(routes!(why))
         .routes(routes!(holder))
@@ -33,7 +33,7 @@ pub fn routes() -> ApiRouter {
 }
 
 /// Validates the parameter `utc_offset_minutes`, and converts it to a time zone offset.
-pub fn utc_offset(minutes: Option<i16>) -> Result<UtcOffset> {
+pub(crate) fn utc_offset(minutes: Option<i16>) -> Result<UtcOffset> {
     let minutes = Some(minutes.unwrap_or(0)).filter(|minutes| (-840..=840).contains(minutes));
     let offset = minutes.and_then(|minutes| UtcOffset::from_whole_seconds(i32::from(minutes) * 60).ok());
     offset.ok_or_else(|| RequestFailure::bad_request("utc_offset_minutes must be from -840 to 840"))

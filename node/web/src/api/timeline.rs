@@ -11,7 +11,7 @@ use super::{ApiRouter, Audit, WebStateExtractor};
 use crate::error::{Query, RequestFailure, Result};
 use crate::now_unix_s;
 
-pub fn routes() -> ApiRouter {
+pub(super) fn routes() -> ApiRouter {
     ApiRouter::new().routes(routes!(timeline))
 }
 

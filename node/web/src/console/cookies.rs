@@ -9,14 +9,14 @@ use crate::{WebState, now_unix_s};
 const BROWSER_COOKIE_S: u64 = 365 * 86_400;
 
 /// Builds a Set-Cookie value. With `SameSite=Lax`, a link from a ticket system opens its page without a new login.
-pub fn set(name: &str, value: &str, seconds: u64, is_secure: bool) -> String {
+pub(super) fn set(name: &str, value: &str, seconds: u64, is_secure: bool) -> String {
     let secure = if is_secure { "; Secure" } else { "" };
     format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}")
 }
 
 /// Whether the browser that has sent a form may be using HTTPS. Behind a proxy that is not configured, only the
 /// browser's own headers tell. They need no trust, because they can only restrict their sender's cookie.
-pub fn needs_secure(scheme: Scheme, headers: &HeaderMap) -> bool {
+pub(crate) fn needs_secure(scheme: Scheme, headers: &HeaderMap) -> bool {
     let is_from = |prefix: &[u8]| {
         let mut urls = ["origin", "referer"].into_iter().filter_map(|name| headers.get(name));
         urls.any(|url| url.as_bytes().starts_with(prefix))
@@ -28,7 +28,11 @@ pub fn needs_secure(scheme: Scheme, headers: &HeaderMap) -> bool {
 }
 
 /// Returns the [`BROWSER_COOKIE`] for a browser that is logged in and lacks it.
-pub fn for_new_browser(web: &WebState, headers: &HeaderMap, caller: &AuthenticatedAccount) -> Option<String> {
+pub(crate) fn for_new_browser(
+    web: &WebState,
+    headers: &HeaderMap,
+    caller: &AuthenticatedAccount,
+) -> Option<String> {
     let Credential::Login(login) = caller.credential else {
         return None;
     };

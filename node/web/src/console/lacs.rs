@@ -18,19 +18,19 @@ use crate::error::{Query, Result};
 const LACS_PER_PAGE: usize = 100;
 
 #[derive(Deserialize)]
-pub struct LacListQuery {
+pub(crate) struct LacListQuery {
     /// The number of LACs on the preceding pages.
     #[serde(default)]
     skip: usize,
 }
 
 #[derive(Deserialize)]
-pub struct LacQuery {
+pub(crate) struct LacQuery {
     name: String,
     last: Option<String>,
 }
 
-pub async fn list(
+pub(super) async fn list(
     web: WebStateExtractor,
     frame: PageLayout,
     Query(LacListQuery { skip }): Query<LacListQuery>,
@@ -57,7 +57,7 @@ pub async fn list(
     Ok(frame.within("/lacs").page("LACs", content))
 }
 
-pub async fn page(
+pub(super) async fn page(
     web: WebStateExtractor,
     frame: PageLayout,
     Query(LacQuery { name, last }): Query<LacQuery>,
@@ -97,7 +97,7 @@ pub async fn page(
 }
 
 /// Returns the LACs that have gone, for a search.
-pub fn gone(web: &crate::WebState) -> impl Iterator<Item = LacInfo> {
+pub(super) fn gone(web: &crate::WebState) -> impl Iterator<Item = LacInfo> {
     web.backend().gone_lacs().into_iter().map(|lac| LacInfo {
         host_name: lac.host_name,
         address: lac.address,
@@ -106,28 +106,28 @@ pub fn gone(web: &crate::WebState) -> impl Iterator<Item = LacInfo> {
 }
 
 /// Sorts LACs by their number of lossy lines and then of sessions, the highest first.
-pub fn sort(lacs: &mut [LacInfo]) {
+pub(super) fn sort(lacs: &mut [LacInfo]) {
     lacs.sort_by_key(|lac| Reverse((lac.lossy_lines.unwrap_or(0), lac.sessions)));
 }
 
 /// Returns the URL of a LAC's page. `address` may include a port.
-pub fn url_of(host_name: &str, address: &str) -> String {
+pub(crate) fn url_of(host_name: &str, address: &str) -> String {
     url("/lac", &[("name", &full_name(host_name, address))])
 }
 
 /// Returns `HOST@ADDRESS`. `address` may include a port.
-pub fn full_name(host_name: &str, address: &str) -> String {
+pub(crate) fn full_name(host_name: &str, address: &str) -> String {
     let without_port = address.parse().map(|address: std::net::SocketAddr| address.ip().to_string());
     format!("{host_name}@{}", without_port.as_deref().unwrap_or(address))
 }
 
 /// Whether the search text is this LAC's address or profile, or part of its host name.
-pub fn matches(lac: &LacInfo, searched: &str) -> bool {
+pub(super) fn matches(lac: &LacInfo, searched: &str) -> bool {
     let folded = |text: &str| names::text(&names::folded(text.as_bytes()));
     lac.address == searched || lac.profile == searched || folded(&lac.host_name).contains(&folded(searched))
 }
 
-pub fn table_of(lacs: &[LacInfo]) -> Markup {
+pub(crate) fn table_of(lacs: &[LacInfo]) -> Markup {
     let columns = [
         Text("LAC"),
         MoreText("Address"),

@@ -25,11 +25,11 @@ const ZONE_COOKIE: &str = "holdfast_utc_offset";
 static ASSET_DIGEST: LazyLock<String> =
     LazyLock::new(|| credentials::sha256(&ASSETS.map(|(_, _, content)| content).concat())[..12].to_owned());
 
-pub type Page = Html<String>;
+pub(super) type Page = Html<String>;
 
 /// The context for rendering a page: the operator's account and time zone, and the navigation state.
 #[derive(Debug)]
-pub struct PageLayout {
+pub(crate) struct PageLayout {
     pub clock: LocalTimeFormatter,
     caller: Option<AuthenticatedAccount>,
     audit: Option<AuditRecord>,
@@ -52,7 +52,7 @@ impl FromRequestParts<Arc<WebState>> for PageLayout {
 }
 
 impl PageLayout {
-    pub fn new(web: &WebState, headers: &HeaderMap, caller: Option<AuthenticatedAccount>) -> Self {
+    pub(crate) fn new(web: &WebState, headers: &HeaderMap, caller: Option<AuthenticatedAccount>) -> Self {
         let minutes = access_control::cookie(headers, ZONE_COOKIE).and_then(|text| text.parse::<i16>().ok());
         let offset = minutes.and_then(|minutes| UtcOffset::from_whole_seconds(i32::from(minutes) * 60).ok());
         let node = &web.config().node;
@@ -66,34 +66,34 @@ impl PageLayout {
         }
     }
 
-    pub fn within(self, section: &'static str) -> Self {
+    pub(crate) fn within(self, section: &'static str) -> Self {
         Self { section, ..self }
     }
 
-    pub fn searching(self, searched: &str) -> Self {
+    pub(crate) fn searching(self, searched: &str) -> Self {
         let searched = searched.to_owned();
         Self { searched, ..self }
     }
 
     /// Writes the subscribers that the page shows to the audit log.
-    pub fn audit(&self, shown: &(impl ShowsSubscribers + ?Sized)) {
+    pub(crate) fn audit(&self, shown: &(impl ShowsSubscribers + ?Sized)) {
         if let Some(audit) = &self.audit {
             audit.accessed(shown);
         }
     }
 
-    pub fn has_role(&self, role: Role) -> bool {
+    pub(crate) fn has_role(&self, role: Role) -> bool {
         self.caller.as_ref().is_some_and(|caller| caller.account.role >= role)
     }
 
     /// Returns the hidden CSRF field, which every POST form must contain.
-    pub fn csrf_field(&self) -> Markup {
+    pub(crate) fn csrf_field(&self) -> Markup {
         html! { input type="hidden" name=(CSRF_FIELD) value=[self.caller.as_ref().map(|caller| &caller.csrf_token)]; }
     }
 
     /// Renders a complete HTML document. The console's script refreshes the elements of `content` that have
     /// an ID and the attribute `data-live`.
-    pub fn page(&self, title: &str, content: Markup) -> Page {
+    pub(crate) fn page(&self, title: &str, content: Markup) -> Page {
         let [style, script, icon] = ASSETS.map(|(path, ..)| format!("{path}?{}", *ASSET_DIGEST));
         let page = html! {
             (DOCTYPE)
@@ -119,7 +119,7 @@ impl PageLayout {
         Html(page.into_string())
     }
 
-    pub fn failure(&self, error: &ApiError) -> Page {
+    pub(crate) fn failure(&self, error: &ApiError) -> Page {
         let title = match error.code {
             ErrorCode::NotFound => "Not found",
             ErrorCode::NotAllowed => "Not allowed",

@@ -30,7 +30,7 @@ use crate::graph::SessionEventMarker;
 const BASELINE_PERIOD: &str = "30d";
 
 #[derive(Deserialize)]
-pub struct SubscriberLineQuery {
+pub(crate) struct SubscriberLineQuery {
     /// An exact user name, calling number, line ID or address.
     who: String,
     /// Selects one of the user's lines.
@@ -40,7 +40,7 @@ pub struct SubscriberLineQuery {
 }
 
 #[derive(Deserialize)]
-pub struct DisconnectForm {
+pub(crate) struct DisconnectForm {
     session: TunnelOrSessionId,
     /// Guards against a stale page, because another subscriber may have the session's IDs by now.
     acct_session_id: String,
@@ -49,7 +49,7 @@ pub struct DisconnectForm {
     next: String,
 }
 
-pub async fn page(
+pub(super) async fn page(
     web: WebStateExtractor,
     frame: PageLayout,
     Query(SubscriberLineQuery { who, line, last }): Query<SubscriberLineQuery>,
@@ -100,7 +100,7 @@ pub async fn page(
     Ok(frame.page(title, content))
 }
 
-pub async fn disconnect(
+pub(super) async fn disconnect(
     web: WebStateExtractor,
     audit: Audit,
     Form(form): Form<DisconnectForm>,

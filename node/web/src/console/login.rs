@@ -17,18 +17,18 @@ use crate::server::Connection;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct LoginForm {
+pub(crate) struct LoginForm {
     name: String,
     password: String,
     /// The page to open after the login.
     next: String,
 }
 
-pub async fn page(frame: PageLayout, Query(LoginForm { next, .. }): Query<LoginForm>) -> Page {
+pub(super) async fn page(frame: PageLayout, Query(LoginForm { next, .. }): Query<LoginForm>) -> Page {
     form(&frame, "", &next, None)
 }
 
-pub async fn log_in(
+pub(super) async fn log_in(
     web: WebStateExtractor,
     frame: PageLayout,
     Extension(connection): Extension<Connection>,
@@ -53,7 +53,7 @@ pub async fn log_in(
         .into_response()
 }
 
-pub async fn log_out(
+pub(crate) async fn log_out(
     web: WebStateExtractor,
     Extension(caller): Extension<AuthenticatedAccount>,
     Extension(connection): Extension<Connection>,
@@ -68,7 +68,7 @@ pub async fn log_out(
 
 /// Returns `next` if it is a local path, and `/` otherwise, to prevent an open redirect. Browsers read a
 /// backslash as a slash and skip tabs, so both are rejected.
-pub fn safe_redirect_target(next: &str) -> &str {
+pub(crate) fn safe_redirect_target(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }
 }

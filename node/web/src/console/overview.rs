@@ -18,7 +18,7 @@ const LACS_SHOWN: usize = 8;
 /// The period of the graph.
 const GRAPH_S: u64 = 25 * 3_600;
 
-pub async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
+pub(super) async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
     let backend = web.backend();
     let (status, mut lacs) = tokio::try_join!(backend.status(false), backend.lacs())?;
     let problems = backend.current_problems().await?;

@@ -14,7 +14,7 @@ use super::{Audit, WebStateExtractor, url};
 use crate::error::{Form, Result};
 
 /// The problems whose subject is a LAC or a `[[lac]]`.
-pub const OF_LACS: [Code; 9] = [
+pub(crate) const OF_LACS: [Code; 9] = [
     Code::LacSilent,
     Code::LacLoss,
     Code::LacOutage,
@@ -29,12 +29,12 @@ pub const OF_LACS: [Code; 9] = [
 const PROBLEMS_SHOWN: usize = 8;
 
 #[derive(Deserialize)]
-pub struct DismissForm {
+pub(crate) struct DismissForm {
     subject: String,
     code: String,
 }
 
-pub async fn dismiss(
+pub(crate) async fn dismiss(
     web: WebStateExtractor,
     audit: Audit,
     Form(form): Form<DismissForm>,
@@ -43,7 +43,7 @@ pub async fn dismiss(
     Ok(Redirect::to("/"))
 }
 
-pub fn list(problems: &[Condition], frame: &PageLayout) -> Markup {
+pub(crate) fn list(problems: &[Condition], frame: &PageLayout) -> Markup {
     let mut groups = problem_groups::by_cause(problems);
     // The largest outage comes first, so that it is never collapsed.
     groups.sort_by_key(|group| std::cmp::Reverse(group.iter().map(|it| it.condition.subscribers).max()));

@@ -18,12 +18,12 @@ use crate::error::{Query, Result};
 const LACS_SHOWN: usize = 20;
 
 #[derive(Deserialize)]
-pub struct SearchQuery {
+pub(crate) struct SearchQuery {
     #[serde(default)]
     q: String,
 }
 
-pub async fn page(
+pub(super) async fn page(
     web: WebStateExtractor,
     frame: PageLayout,
     Query(SearchQuery { q }): Query<SearchQuery>,
@@ -76,7 +76,7 @@ pub async fn page(
 }
 
 /// Renders the table of matching subscribers, with a heading.
-pub fn subscribers(report: &WhyReport, searched: &str, clock: LocalTimeFormatter) -> Markup {
+pub(super) fn subscribers(report: &WhyReport, searched: &str, clock: LocalTimeFormatter) -> Markup {
     let row = |it: &Subscriber| {
         let state = if it.state == "online" && it.unverified.is_some() { "unverified" } else { &it.state };
         let tone = match state {

@@ -33,7 +33,7 @@ const KINDS: [(&str, &str); 9] = [
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Selection {
+pub(crate) struct Selection {
     last: Option<String>,
     /// The middle of the period, instead of `last`: a local date and time, or seconds since 1970.
     at: String,
@@ -42,7 +42,11 @@ pub struct Selection {
     skip: usize,
 }
 
-pub async fn page(web: WebStateExtractor, frame: PageLayout, Query(it): Query<Selection>) -> Result<Page> {
+pub(crate) async fn page(
+    web: WebStateExtractor,
+    frame: PageLayout,
+    Query(it): Query<Selection>,
+) -> Result<Page> {
     let (clock, period) = (frame.clock, GraphPeriod::parse(it.last.clone())?);
     let at = (!it.at.is_empty()).then(|| parse_moment(&it.at, clock)).transpose()?;
     let query = TimelineQuery {
@@ -92,7 +96,7 @@ pub async fn page(web: WebStateExtractor, frame: PageLayout, Query(it): Query<Se
 }
 
 /// Returns the URL of the timeline around an event.
-pub fn url_of(event: &TimelineEvent) -> String {
+pub(crate) fn url_of(event: &TimelineEvent) -> String {
     format!("/timeline?at={}", event.at_unix_s)
 }
 

@@ -11,13 +11,13 @@ use crate::error::{RequestFailure, Result};
 use crate::graph::{self, SessionEventMarker};
 
 /// The selectable graph periods: the value of the parameter `last`, and its label.
-pub const PERIODS: [(&str, &str); 5] =
+pub(crate) const PERIODS: [(&str, &str); 5] =
     [("1h", "1 hour"), ("6h", "6 hours"), ("25h", "25 hours"), ("7d", "7 days"), ("30d", "30 days")];
 const PERIOD_DEFAULT: &str = "25h";
 
 /// The colour of a status. The text next to it always gives the same information.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StatusColour {
+pub(crate) enum StatusColour {
     Good,
     Doubtful,
     Bad,
@@ -26,7 +26,7 @@ pub enum StatusColour {
 
 /// How a column is laid out.
 #[derive(Clone, Copy, Debug)]
-pub enum Column {
+pub(crate) enum Column {
     Text(&'static str),
     Number(&'static str),
     /// `MoreText` and `MoreNumber` columns are hidden on a narrow screen.
@@ -36,13 +36,13 @@ pub enum Column {
 
 /// The period of a page's graph.
 #[derive(Debug)]
-pub struct GraphPeriod {
+pub(super) struct GraphPeriod {
     pub text: String,
     pub seconds: u64,
 }
 
 impl StatusColour {
-    pub const fn class(self) -> &'static str {
+    pub(super) const fn class(self) -> &'static str {
         match self {
             Self::Good => "good",
             Self::Doubtful => "doubtful",
@@ -51,7 +51,7 @@ impl StatusColour {
         }
     }
 
-    pub fn badge(self, text: &str) -> Markup {
+    pub(super) fn badge(self, text: &str) -> Markup {
         html! { span.badge.(self.class()) { (text) } }
     }
 }
@@ -68,7 +68,7 @@ impl Column {
 }
 
 impl GraphPeriod {
-    pub fn parse(last: Option<String>) -> Result<Self> {
+    pub(super) fn parse(last: Option<String>) -> Result<Self> {
         let text = last.unwrap_or_else(|| PERIOD_DEFAULT.to_owned());
         let seconds =
             human::parse_period(&text).map_err(|text| RequestFailure::bad_request(format!("last {text}")))?;
@@ -77,12 +77,15 @@ impl GraphPeriod {
 }
 
 /// Renders a section with a heading. The console's script refreshes it periodically.
-pub fn card(id: &str, heading: &str, content: Markup) -> Markup {
+pub(super) fn card(id: &str, heading: &str, content: Markup) -> Markup {
     html! { section.card #(id) data-live aria-labelledby={ (id) "-heading" } { h2 #{ (id) "-heading" } { (heading) } (content) } }
 }
 
 /// Renders a table. The first cell of each row is the row's header.
-pub fn table<const N: usize>(columns: [Column; N], rows: impl IntoIterator<Item = [Markup; N]>) -> Markup {
+pub(super) fn table<const N: usize>(
+    columns: [Column; N],
+    rows: impl IntoIterator<Item = [Markup; N]>,
+) -> Markup {
     let columns = columns.map(Column::parts);
     html! {
         div.table {
@@ -103,29 +106,29 @@ pub fn table<const N: usize>(columns: [Column; N], rows: impl IntoIterator<Item 
 }
 
 /// Renders key numbers in large type, each with its name and a remark.
-pub fn stat_tiles<const N: usize>(stats: [(&str, String, String); N]) -> Markup {
+pub(crate) fn stat_tiles<const N: usize>(stats: [(&str, String, String); N]) -> Markup {
     html! { dl.figures { @for (name, value, remark) in stats { div { dt { (name) } dd { strong { (value) } " " small { (remark) } } } } } }
 }
 
 /// Renders untrusted text safely, or a dash if it is empty.
-pub fn text(text: &str) -> Markup {
+pub(super) fn text(text: &str) -> Markup {
     html! { @if text.is_empty() { span.quiet { "–" } } @else { bdi { (printable(text)) } } }
 }
 
-pub fn link(url: &str, name: &str) -> Markup {
+pub(super) fn link(url: &str, name: &str) -> Markup {
     html! { a href=(url) { (text(name)) } }
 }
 
-pub fn value_or_dash<T>(value: Option<T>, format: fn(T) -> String) -> Markup {
+pub(crate) fn value_or_dash<T>(value: Option<T>, format: fn(T) -> String) -> Markup {
     text(&value.map(format).unwrap_or_default())
 }
 
-pub fn loss(percent: Option<f64>) -> Markup {
+pub(super) fn loss(percent: Option<f64>) -> Markup {
     html! { span.alarming[percent >= Some(1.0)] { (value_or_dash(percent, human::percent)) } }
 }
 
 /// Formats a message as a sentence, with a capital letter and a full stop.
-pub fn sentence(message: &str) -> String {
+pub(super) fn sentence(message: &str) -> String {
     let message = printable(message);
     let mut characters = message.trim_end_matches('.').chars();
     let first: String = characters.next().into_iter().flat_map(char::to_uppercase).collect();
@@ -133,7 +136,7 @@ pub fn sentence(message: &str) -> String {
 }
 
 /// Explains the marks of the timeline's events.
-pub fn event_legend() -> Markup {
+pub(crate) fn event_legend() -> Markup {
     html! {
         span { span.loss aria-hidden="true" { "◆ " } "Fault or mass disconnect" }
         span { span.down aria-hidden="true" { "● " } "Problem cleared" }
@@ -143,7 +146,7 @@ pub fn event_legend() -> Markup {
 
 /// The card with the graph of a line or a LAC.
 #[derive(Debug)]
-pub struct GraphCard<'a> {
+pub(crate) struct GraphCard<'a> {
     pub report: &'a SeriesReport,
     pub period: &'a GraphPeriod,
     pub marks: &'a [SessionEventMarker],
@@ -155,7 +158,7 @@ pub struct GraphCard<'a> {
 }
 
 impl GraphCard<'_> {
-    pub fn draw(&self, clock: LocalTimeFormatter) -> Markup {
+    pub(super) fn draw(&self, clock: LocalTimeFormatter) -> Markup {
         let with_period =
             |path, parameters: &[(&str, &str)], last| url(path, &[parameters, &[("last", last)]].concat());
         let offset = clock.offset.whole_minutes().to_string();

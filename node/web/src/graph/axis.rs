@@ -13,7 +13,7 @@ const TICK_MINUTES: [u64; 15] = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1_
 
 /// A time axis that is divided into columns of equal duration.
 #[derive(Debug)]
-pub struct TimeAxis {
+pub(crate) struct TimeAxis {
     clock: LocalTimeFormatter,
     start: u64,
     column_s: u64,
@@ -23,7 +23,7 @@ pub struct TimeAxis {
 impl TimeAxis {
     /// Creates an axis that starts at the earliest of `times` within the last `seconds`. Each column spans a
     /// whole number of measurement intervals of `bin_s` seconds.
-    pub fn new(
+    pub(super) fn new(
         clock: LocalTimeFormatter,
         seconds: u64,
         bin_s: u64,
@@ -33,7 +33,7 @@ impl TimeAxis {
     }
 
     /// As [`Self::new`], with `last` instead of the current time in the last column.
-    pub fn ending_at(
+    pub(crate) fn ending_at(
         last: u64,
         clock: LocalTimeFormatter,
         seconds: u64,
@@ -48,16 +48,16 @@ impl TimeAxis {
         Self { clock, start: (end - columns) * column_s, column_s, columns }
     }
 
-    pub fn start(&self) -> u64 {
+    pub(super) fn start(&self) -> u64 {
         self.start
     }
 
-    pub fn columns(&self) -> usize {
+    pub(super) fn columns(&self) -> usize {
         self.columns as usize
     }
 
     /// Combines the items of each column with `join`. The items must be sorted by time.
-    pub fn group<T, U>(
+    pub(super) fn group<T, U>(
         &self,
         items: &[T],
         time: impl Fn(&T) -> u64,
@@ -70,27 +70,27 @@ impl TimeAxis {
     }
 
     /// Formats the start time of a column.
-    pub fn name(&self, column: usize) -> String {
+    pub(super) fn name(&self, column: usize) -> String {
         self.clock.at(self.start + column as u64 * self.column_s)
     }
 
-    pub fn time(&self, unix_s: u64) -> String {
+    pub(super) fn time(&self, unix_s: u64) -> String {
         self.clock.at(unix_s)
     }
 
     /// Returns in which of `places` equal parts of the axis a time lies, or `None` if it is outside.
-    pub fn place(&self, unix_s: u64, places: u64) -> Option<u64> {
+    pub(super) fn place(&self, unix_s: u64, places: u64) -> Option<u64> {
         let after = unix_s.checked_sub(self.start).filter(|after| *after < self.span())?;
         Some(after * places / self.span())
     }
 
     /// Returns the x position of a time, in percent of the width.
-    pub fn position(&self, unix_s: u64) -> String {
+    pub(super) fn position(&self, unix_s: u64) -> String {
         format!("{:.2}%", 100.0 * unix_s.saturating_sub(self.start) as f64 / self.span() as f64)
     }
 
     /// Returns the positions and labels of the ticks, which are at round local times and away from the edges.
-    pub fn ticks(&self) -> Vec<(String, String)> {
+    pub(super) fn ticks(&self) -> Vec<(String, String)> {
         let (span, offset) = (self.span(), i64::from(self.clock.offset.whole_seconds()));
         let step = TICK_MINUTES.into_iter().map(|minutes| 60 * minutes).find(|step| step * TICKS_MAX >= span);
         let step = step.unwrap_or_else(|| span.div_ceil(TICKS_MAX * DAY_S) * DAY_S);
@@ -114,7 +114,7 @@ impl TimeAxis {
 }
 
 /// Rounds up to a number that makes a readable axis label, both whole and halved.
-pub fn round_up(value: f64) -> f64 {
+pub(crate) fn round_up(value: f64) -> f64 {
     let power = 10_f64.powf(value.log10().floor());
     let mut rounds = [1.0, 1.2, 1.6, 2.0, 3.0, 4.0, 6.0, 8.0].into_iter().map(|digits| digits * power);
     rounds.find(|round| *round >= value).unwrap_or(10.0 * power)

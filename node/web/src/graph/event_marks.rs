@@ -15,14 +15,14 @@ const LISTED_MAX: usize = 6;
 
 /// How much an event matters, the most first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
+pub(crate) enum Severity {
     Fault,
     Recovery,
     Change,
 }
 
 impl Severity {
-    pub fn of(event: &TimelineEvent) -> Self {
+    pub(crate) fn of(event: &TimelineEvent) -> Self {
         let faults = [EventKind::ProblemRaised, EventKind::Failover, EventKind::MassDisconnect];
         match event.code.as_str() {
             "restarted_after_crash" | "failed" | "refused" | "line_silent" => Self::Fault,
@@ -35,7 +35,7 @@ impl Severity {
 }
 
 /// Draws the marks in a row that begins at `y`. The events must be sorted by time.
-pub fn draw(axis: &TimeAxis, events: &[TimelineEvent], panels: u32, y: u32) -> Markup {
+pub(super) fn draw(axis: &TimeAxis, events: &[TimelineEvent], panels: u32, y: u32) -> Markup {
     let place = |event: &TimelineEvent| axis.place(event.at_unix_s, PLACES);
     let groups = events.chunk_by(|one, next| place(one) == place(next));
     html! { @for group in groups.filter(|group| place(&group[0]).is_some()) { (mark(axis, group, panels, y)) } }

@@ -11,12 +11,12 @@ use super::{BLUE, ColumnValues, GraphPanel, TEXT, bars, draw, highest, rates, st
 type Columns = [Option<TimelineSample>];
 
 /// Draws the number of sessions, for the report that `query` has returned.
-pub fn sessions(report: &TimelineReport, query: &TimelineQuery, clock: LocalTimeFormatter) -> Markup {
+pub(crate) fn sessions(report: &TimelineReport, query: &TimelineQuery, clock: LocalTimeFormatter) -> Markup {
     graph(report, query, clock, &[session_panel])
 }
 
 /// As [`sessions`], with the traffic below.
-pub fn sessions_and_traffic(
+pub(crate) fn sessions_and_traffic(
     report: &TimelineReport,
     query: &TimelineQuery,
     clock: LocalTimeFormatter,

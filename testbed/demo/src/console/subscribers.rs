@@ -12,17 +12,17 @@ use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::{SessionId, Settings};
 use rand::{random_bool, random_range};
 
-pub const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
-pub const LOSSY: &str = "dsl1003@isp.example";
-pub const SLOW: &str = "dsl1007@isp.example";
-pub const FLAPPING: &str = "dsl2004@isp.example";
-pub const REFUSED: &str = "dsl2009@isp.example";
-pub const CONGESTED: &str = "bras-west";
+pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
+pub(super) const LOSSY: &str = "dsl1003@isp.example";
+pub(super) const SLOW: &str = "dsl1007@isp.example";
+pub(crate) const FLAPPING: &str = "dsl2004@isp.example";
+pub(super) const REFUSED: &str = "dsl2009@isp.example";
+pub(crate) const CONGESTED: &str = "bras-west";
 
 /// A LAC's host name, number of lines, and minimum delay in milliseconds.
-pub type DemoLacProfile = (&'static str, u16, f64);
+pub(crate) type DemoLacProfile = (&'static str, u16, f64);
 
-pub const LACS: [DemoLacProfile; 3] =
+pub(super) const LACS: [DemoLacProfile; 3] =
     [("bras-north", 64, 7.0), ("bras-south", 48, 11.0), (CONGESTED, 24, 15.0)];
 
 const TICK: Duration = Duration::from_millis(100);
@@ -38,18 +38,18 @@ struct Cpe {
 }
 
 /// The addresses of the running nodes. They emulate the routes to an anycast address.
-pub type AnycastNextHops = Arc<Mutex<Vec<SocketAddr>>>;
+pub(crate) type AnycastNextHops = Arc<Mutex<Vec<SocketAddr>>>;
 
 /// The subscriber number of each call.
 type SubscriberNumbersByCall = Mutex<BTreeMap<SessionId, u16>>;
 
 /// The names of all subscribers.
-pub fn all() -> impl Iterator<Item = String> {
+pub(super) fn all() -> impl Iterator<Item = String> {
     LACS.iter().enumerate().flat_map(|(index, lac)| numbers(index, lac)).map(name)
 }
 
 /// Runs a LAC on a thread of its own.
-pub fn start(index: usize, lac: &'static DemoLacProfile, routes: AnycastNextHops) -> io::Result<()> {
+pub(super) fn start(index: usize, lac: &'static DemoLacProfile, routes: AnycastNextHops) -> io::Result<()> {
     let settings =
         Settings { host_name: lac.0.into(), hello_interval: Duration::from_secs(1), ..Settings::default() };
     let mut line = ConnectedLac::open(
@@ -96,7 +96,7 @@ fn run(
     }
 }
 
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("the lock is not poisoned")
 }
 

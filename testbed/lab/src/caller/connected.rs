@@ -35,7 +35,7 @@ pub struct ConnectedLac {
     started: Instant,
 }
 
-pub type ImpairmentFn = Box<dyn FnMut(SessionId, &[u8]) -> Option<Duration> + Send>;
+pub(crate) type ImpairmentFn = Box<dyn FnMut(SessionId, &[u8]) -> Option<Duration> + Send>;
 
 impl ConnectedLac {
     /// Opens a tunnel with the local ID `tunnel`.

@@ -15,8 +15,8 @@ use crate::namespace::Namespace;
 use crate::process::{POLL, ProcessGroup};
 
 /// The nodes' autonomous system, and that of the two routers.
-pub const NODES_AS: u32 = 65001;
-pub const ROUTERS_AS: u32 = 65000;
+pub(crate) const NODES_AS: u32 = 65001;
+pub(crate) const ROUTERS_AS: u32 = 65000;
 /// The links between router 2 and the nodes.
 const NODES6: &str = "fd00:2::/32";
 /// BGP hold time in seconds. BFD detects failures much sooner.
@@ -28,14 +28,14 @@ const MULTIPLIER: u32 = 3;
 
 /// A running BIRD. Dropping it kills the process.
 #[derive(Debug)]
-pub struct BgpSpeaker {
+pub(crate) struct BgpSpeaker {
     process: ProcessGroup,
     control: PathBuf,
 }
 
 impl BgpSpeaker {
     /// Starts BIRD with `configuration`; its files in `dir` begin with `name`.
-    pub fn start(namespace: &Namespace, dir: &Path, name: &str, configuration: &str) -> Result<Self> {
+    pub(crate) fn start(namespace: &Namespace, dir: &Path, name: &str, configuration: &str) -> Result<Self> {
         let file = dir.join(format!("{name}.conf"));
         fs::write(&file, configuration)?;
         let control = dir.join(format!("{name}.ctl"));
@@ -63,7 +63,7 @@ impl BgpSpeaker {
     }
 
     /// Replaces the configuration without a restart.
-    pub fn reconfigure(&self, configuration: &str) -> Result<()> {
+    pub(crate) fn reconfigure(&self, configuration: &str) -> Result<()> {
         fs::write(self.control.with_extension("conf"), configuration)?;
         match self.birdc(&["configure"])? {
             answer if answer.contains("Reconfigur") => Ok(()),
@@ -71,12 +71,12 @@ impl BgpSpeaker {
         }
     }
 
-    pub fn signal(&self, signal: Signal) -> Result<()> {
+    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         Ok(self.process.signal(signal)?)
     }
 
     /// Runs `birdc` and returns its output.
-    pub fn birdc(&self, arguments: &[&str]) -> Result<String> {
+    pub(crate) fn birdc(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new("birdc");
         command.arg("-s").arg(&self.control).args(arguments);
         Ok(run(&mut command)?)
@@ -95,7 +95,7 @@ fn near_and_far(side: &RouterParams) -> [&'static str; 2] {
 
 /// Returns a router's BIRD configuration. If the routers are linked, each also announces the other's side
 /// with a longer AS path while that link is up.
-pub fn bird_router_config(side: &RouterParams) -> String {
+pub(crate) fn bird_router_config(side: &RouterParams) -> String {
     let RouterParams { number, bfd_ms, .. } = *side;
     let [near, far] = near_and_far(side);
     let by_the_other = match side.unlinked {
@@ -127,7 +127,7 @@ protocol bgp lns {{
 }
 
 /// Returns a router's FRR configuration. The route to the other side is redistributed from the kernel.
-pub fn frr_router_config(side: &RouterParams) -> FrrConfig {
+pub(crate) fn frr_router_config(side: &RouterParams) -> FrrConfig {
     let RouterParams { number, bfd_ms, .. } = *side;
     let [near, far] = near_and_far(side);
     let by_the_other = match side.unlinked {

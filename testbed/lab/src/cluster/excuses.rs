@@ -40,7 +40,7 @@ pub struct Excused {
 
 /// Assigns each failed call of a scenario to the excuse that applied at the time, if any.
 #[derive(Debug, Default)]
-pub struct ExcuseLedger {
+pub(crate) struct ExcuseLedger {
     pub used: BTreeMap<Excuse, Excused>,
     pub unexcused_calls: u64,
     current: Option<Excuse>,
@@ -50,16 +50,16 @@ pub struct ExcuseLedger {
 
 impl ExcuseLedger {
     /// Ignores the calls that have failed before `report`.
-    pub fn new(report: &SimulatorReport) -> Self {
+    pub(crate) fn new(report: &SimulatorReport) -> Self {
         Self { assigned_calls: failed_calls(report), ..Self::default() }
     }
 
-    pub fn current(&self) -> Option<Excuse> {
+    pub(crate) fn current(&self) -> Option<Excuse> {
         self.current
     }
 
     /// Assigns the calls that have failed until `report`, and applies `next` to later ones.
-    pub fn change(&mut self, report: &SimulatorReport, next: Option<Excuse>) {
+    pub(crate) fn change(&mut self, report: &SimulatorReport, next: Option<Excuse>) {
         let calls = failed_calls(report) - self.assigned_calls;
         self.assigned_calls += calls;
         match std::mem::replace(&mut self.current, next) {

@@ -51,7 +51,7 @@ pub fn block(namespace: &Namespace, device: &str, dropped: BlockedTraffic) -> Re
 }
 
 /// Removes all drop rules.
-pub fn unblock(namespace: &Namespace) -> Result<()> {
+pub(crate) fn unblock(namespace: &Namespace) -> Result<()> {
     if !namespace.ip("rule show pref 0")?.contains("local") {
         namespace.ip("rule add pref 0 lookup local")?;
         namespace.ip(&format!("rule del pref {LOCAL_RULE_PRIORITY}"))?;

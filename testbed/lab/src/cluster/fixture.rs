@@ -99,7 +99,7 @@ impl ScenarioParams {
     }
 
     /// Returns the ping interval of all sessions except the fast ones.
-    pub fn slow_interval(&self) -> Duration {
+    pub(crate) fn slow_interval(&self) -> Duration {
         let least = u64::from(self.sessions) * 1_000 / MAX_SLOW_RATE;
         Duration::from_millis(least.max(SLOW_INTERVAL_MS))
     }
@@ -339,7 +339,7 @@ impl ChaosFixture {
     }
 
     /// Measures the data gaps without a fault, as a baseline.
-    pub fn measure_baseline(&mut self) -> Result<()> {
+    pub(crate) fn measure_baseline(&mut self) -> Result<()> {
         self.simulator.request(&Command::Mark)?;
         std::thread::sleep(BASELINE_TIME);
         if let Some(quiet) = self.simulator.report()?.since_mark {

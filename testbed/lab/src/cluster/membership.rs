@@ -41,7 +41,7 @@ pub fn sections(
 
 /// Removes all `[[member]]` sections except those of `members`. Set `join` for a node that is not yet a
 /// member.
-pub fn restricted(sections: &str, members: &[u8], join: bool) -> String {
+pub(crate) fn restricted(sections: &str, members: &[u8], join: bool) -> String {
     let mut parts = sections.split("\n[[member]]\n");
     let mut text = parts.next().unwrap_or_default().trim_end().to_owned();
     if join {

@@ -70,7 +70,7 @@ struct SwitchState {
 }
 
 impl EmulatedClusterNetwork {
-    pub fn start(seed: u64) -> Result<Self> {
+    pub(crate) fn start(seed: u64) -> Result<Self> {
         let shared = Arc::new(UserSpaceSwitch {
             state: Mutex::new(SwitchState {
                 seed,
@@ -88,7 +88,7 @@ impl EmulatedClusterNetwork {
     }
 
     /// Creates a node's TUN device and connects it to the switch.
-    pub fn connect(&self, node: u8, namespace: &Namespace) -> Result<()> {
+    pub(crate) fn connect(&self, node: u8, namespace: &Namespace) -> Result<()> {
         let config = TunConfig {
             name: DEVICE.into(),
             address: address(node),
@@ -114,7 +114,7 @@ impl EmulatedClusterNetwork {
     }
 
     /// Closes a node's device. An open device would keep the node's namespace alive.
-    pub fn disconnect(&self, node: u8) {
+    pub(crate) fn disconnect(&self, node: u8) {
         let mut state = self.shared.lock();
         state.ports.remove(&node);
         state.links.retain(|(from, to), _| *from != node && *to != node);

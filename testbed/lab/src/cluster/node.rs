@@ -532,7 +532,7 @@ impl Node {
 }
 
 /// Returns the `[[lac]]` settings for the nodes and for the remote LNS of their site-to-site tunnels.
-pub fn lac_keys(has_mppe: bool, is_v3: bool) -> &'static str {
+pub(crate) fn lac_keys(has_mppe: bool, is_v3: bool) -> &'static str {
     match (has_mppe, is_v3) {
         (true, _) => mppe::LAC,
         (false, true) => l2tpv3::LAC,

@@ -32,7 +32,7 @@ pub enum ProcessFault {
 }
 
 /// Compiles the library into `directory`.
-pub fn compile(directory: &Path) -> Result<PathBuf> {
+pub(crate) fn compile(directory: &Path) -> Result<PathBuf> {
     let (source, library) = (directory.join("ailments.c"), directory.join("ailments.so"));
     fs::write(&source, SOURCE)?;
     let mut command = Command::new("cc");

@@ -98,7 +98,7 @@ struct UpstreamSocket {
 
 impl RadiusRelay {
     /// Listens on `address` in `namespace`, and forwards to the server on that namespace's loopback.
-    pub fn start(namespace: &Namespace, address: Ipv4Addr) -> Result<Self> {
+    pub(crate) fn start(namespace: &Namespace, address: Ipv4Addr) -> Result<Self> {
         let open = || -> std::io::Result<_> {
             let listen = |port| UdpSocket::bind((address, port));
             let sockets = [listen(PORTS[0])?, listen(PORTS[1])?];
@@ -170,13 +170,13 @@ impl RadiusRelay {
     }
 
     /// Returns a function that reports whether replies to Access-Requests are being held.
-    pub fn watch_logins_held(&self) -> impl Fn() -> bool + use<> {
+    pub(crate) fn watch_logins_held(&self) -> impl Fn() -> bool + use<> {
         let shared = self.shared.clone();
         move || shared.lock().held == Some(ReplyKind::Access)
     }
 
     /// Returns the relay's log. Each line starts with the seconds since the lab started.
-    pub fn history(&self) -> String {
+    pub(crate) fn history(&self) -> String {
         self.shared.lock().history.clone()
     }
 }

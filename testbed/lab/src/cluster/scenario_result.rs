@@ -97,7 +97,7 @@ impl MedianAndMax {
 
 /// The times of all events of a scenario.
 #[derive(Clone, Debug, Default)]
-pub struct ScenarioTimings {
+pub(crate) struct ScenarioTimings {
     pub data: Vec<f64>,
     pub quiet: Vec<f64>,
     pub slow: Vec<f64>,
@@ -110,7 +110,7 @@ pub struct ScenarioTimings {
 
 impl ScenarioTimings {
     /// Adds the measurements of one event.
-    pub fn add(&mut self, event: &OutageReport) {
+    pub(crate) fn add(&mut self, event: &OutageReport) {
         self.events += 1;
         self.data.extend(&event.fast_gaps_ms);
         self.slow.extend(&event.slow_gaps_ms);
@@ -120,7 +120,7 @@ impl ScenarioTimings {
 }
 
 impl ScenarioResult {
-    pub fn set_times(&mut self, times: &ScenarioTimings) {
+    pub(crate) fn set_times(&mut self, times: &ScenarioTimings) {
         self.data_gap_ms = MedianAndMax::of(&times.data);
         self.quiet_gap_ms = MedianAndMax::of(&times.quiet);
         self.slow_gap_ms = MedianAndMax::of(&times.slow);

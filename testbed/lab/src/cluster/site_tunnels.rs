@@ -23,7 +23,7 @@ const SITES_UP_TIMEOUT: Duration = Duration::from_secs(110);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns the nodes' `[[site]]` sections.
-pub fn sections() -> String {
+pub(crate) fn sections() -> String {
     let line = |number: usize| {
         let keys = if number.is_multiple_of(2) { "call_number = \"0800\"\n" } else { "versions = [2, 3]\n" };
         format!(

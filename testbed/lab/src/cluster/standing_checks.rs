@@ -35,8 +35,8 @@ use super::topology::{ChaosLab, FIRST_LAC, LACS};
 use crate::load_generator::{Command, Simulator};
 use crate::node_api;
 
-pub use self::canaries::CANARY;
-pub use self::recorder::{FaultRegistry, LabRecorder};
+pub(crate) use self::canaries::CANARY;
+pub(crate) use self::recorder::{FaultRegistry, LabRecorder};
 
 /// How long the nodes may take to release everything. Covers the longest pause between two attempts to
 /// deliver an accounting record, and a tunnel's retransmissions.

@@ -309,7 +309,7 @@ impl ChaosLab {
     }
 
     /// Whether the nodes are configured for outgoing calls, which they are not if they start as version 0.1.0.
-    pub fn accepts_outgoing_calls(&self) -> bool {
+    pub(crate) fn accepts_outgoing_calls(&self) -> bool {
         !self.template.starts_with_0_1
     }
 
@@ -339,7 +339,7 @@ impl ChaosLab {
     }
 
     /// Writes the logs of FreeRADIUS and the relay next to the nodes' logs, for debugging.
-    pub fn save_radius_logs(&self) -> Result<()> {
+    pub(crate) fn save_radius_logs(&self) -> Result<()> {
         if let Some((server, relay)) = &self.radius {
             fs::write(self.directory().join("radius-requests"), server.requests())?;
             fs::write(self.directory().join("radius-records"), server.records())?;
@@ -370,7 +370,7 @@ impl ChaosLab {
     }
 
     /// Returns the options that pppd needs in this lab.
-    pub fn client_options(&self) -> &'static [&'static str] {
+    pub(crate) fn client_options(&self) -> &'static [&'static str] {
         if self.template.mppe { mppe::OPTIONS } else { &[] }
     }
 
@@ -459,6 +459,6 @@ impl ChaosLab {
 }
 
 /// Router 2's address towards a node.
-pub fn router6(node: u8) -> Ipv6Addr {
+pub(crate) fn router6(node: u8) -> Ipv6Addr {
     Ipv6Addr::new(0xfd00, 2, node.into(), 0, 0, 0, 0, 1)
 }

@@ -12,7 +12,7 @@ use holdfast_host::{Error, Result};
 use super::DEFAULT_CONFIG_DIR;
 
 /// The password of all private keys.
-pub const PASSWORD: &str = "whatever";
+pub(super) const PASSWORD: &str = "whatever";
 /// The name in the server's certificate.
 pub const SERVER_NAME: &str = "Example Server Certificate";
 /// Where the package has the scripts.

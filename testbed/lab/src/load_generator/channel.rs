@@ -15,7 +15,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use crate::vendor_profiles::VendorProfile;
 
 /// The timers of a LAC without a chosen profile. The full cycle is 1 + 2 + 4 + 8 + 16 s.
-pub const DEFAULT_PROFILE: VendorProfile = VendorProfile {
+pub(crate) const DEFAULT_PROFILE: VendorProfile = VendorProfile {
     name: "default",
     retransmissions: 4,
     longest_wait: Duration::from_secs(16),
@@ -28,7 +28,7 @@ const MAX_OUT_OF_ORDER: u16 = 64;
 
 /// A message queued for the peer.
 #[derive(Clone, Debug)]
-pub struct OutgoingMessage {
+pub(crate) struct OutgoingMessage {
     /// The peer's session ID, for the header.
     pub session: Option<SessionId>,
     pub body: Vec<u8>,
@@ -38,7 +38,7 @@ pub struct OutgoingMessage {
 
 impl OutgoingMessage {
     /// Encodes `message` for the peer's session, if it concerns one.
-    pub fn new(message: &Message, session: Option<SessionId>, tag: MessageTag) -> Self {
+    pub(super) fn new(message: &Message, session: Option<SessionId>, tag: MessageTag) -> Self {
         // The header fields are known only at transmission, and the body does not depend on them.
         let placeholder = ControlHeader { tunnel: None, session, ns: 0, nr: 0 };
         let body = message.encode(placeholder, None).split_off(CONTROL_HEADER_LEN);
@@ -48,7 +48,7 @@ impl OutgoingMessage {
 
 /// Identifies a message, so that the caller can track its transmission and acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MessageTag {
+pub(crate) enum MessageTag {
     Plain,
     Hello,
     /// The ICRQ of this subscriber.
@@ -61,7 +61,7 @@ pub enum MessageTag {
 
 /// A message from the peer, delivered in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IncomingMessage {
+pub(crate) struct IncomingMessage {
     /// The local session ID from the header.
     pub session: Option<SessionId>,
     pub body: Vec<u8>,
@@ -69,7 +69,7 @@ pub struct IncomingMessage {
 
 /// A datagram to send. `first` holds the message's tag on its first transmission.
 #[derive(Clone, Debug)]
-pub struct OutgoingDatagram {
+pub(crate) struct OutgoingDatagram {
     pub octets: Vec<u8>,
     pub first: Option<MessageTag>,
     /// Whether the message is a HELLO, including a retransmitted one.
@@ -78,11 +78,11 @@ pub struct OutgoingDatagram {
 
 /// The peer acknowledged nothing during a full retransmission cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PeerDead;
+pub(crate) struct PeerDead;
 
 /// One end of a reliable control channel.
 #[derive(Debug)]
-pub struct Channel {
+pub(crate) struct Channel {
     /// The peer's tunnel ID, for the header. `None` until the peer has assigned it.
     pub peer: Option<TunnelId>,
     /// The peer's receive window, in messages.
@@ -109,7 +109,7 @@ pub struct Channel {
 }
 
 impl Channel {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             peer: None,
             // RFC 2661 §4.4.3: the default receive window is four.
@@ -131,33 +131,33 @@ impl Channel {
     }
 
     /// Queues a message.
-    pub fn send(&mut self, message: OutgoingMessage) {
+    pub(super) fn send(&mut self, message: OutgoingMessage) {
         self.queue.push_back(message);
     }
 
     /// Sets a fixed retransmission interval. The peer is then declared dead after [`FULL_CYCLE`].
-    pub fn set_retransmit_interval(&mut self, repeat: Option<Duration>) {
+    pub(crate) fn set_retransmit_interval(&mut self, repeat: Option<Duration>) {
         self.repeat = repeat;
     }
 
     /// Whether everything sent was acknowledged.
-    pub fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.queue.is_empty()
     }
 
     /// Returns the time since which the channel has been waiting for an acknowledgement.
-    pub fn unanswered_since(&self) -> Option<Duration> {
+    pub(crate) fn unanswered_since(&self) -> Option<Duration> {
         self.unanswered_since
     }
 
     /// Returns when to call `handle_timeout` next.
-    pub fn poll_timeout(&self) -> Option<Duration> {
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
         self.deadline
     }
 
     /// Processes a datagram from the peer. Appends the tags of newly acknowledged messages to `acknowledged`,
     /// and in-order messages to `deliver`.
-    pub fn handle_input(
+    pub(super) fn handle_input(
         &mut self,
         now: Duration,
         packet: &ControlPacket<'_>,
@@ -192,7 +192,7 @@ impl Channel {
     }
 
     /// Schedules all unacknowledged messages for retransmission, or declares the peer dead.
-    pub fn handle_timeout(&mut self, now: Duration) -> Result<(), PeerDead> {
+    pub(super) fn handle_timeout(&mut self, now: Duration) -> Result<(), PeerDead> {
         if self.deadline.is_none_or(|deadline| deadline > now) {
             return Ok(());
         }
@@ -209,7 +209,7 @@ impl Channel {
     }
 
     /// Returns the next datagram to send: a message within the window, or a pending acknowledgement.
-    pub fn poll_transmit(&mut self, now: Duration) -> Option<OutgoingDatagram> {
+    pub(super) fn poll_transmit(&mut self, now: Duration) -> Option<OutgoingDatagram> {
         let open = usize::from(self.peer_window).min(self.queue.len());
         if self.next < open {
             let (index, ns) = (self.next, self.oldest.wrapping_add(self.next as u16));

@@ -40,12 +40,12 @@ pub struct CommandStreams {
 }
 
 impl CommandStreams {
-    pub fn new(input: OwnedFd, output: OwnedFd) -> Self {
+    pub(crate) fn new(input: OwnedFd, output: OwnedFd) -> Self {
         Self { input: input.into(), output: output.into(), buffer: Vec::new() }
     }
 
     /// Blocks until a complete line has arrived and returns it.
-    pub fn read_line(&mut self) -> io::Result<Option<String>> {
+    pub(crate) fn read_line(&mut self) -> io::Result<Option<String>> {
         loop {
             if let Some(line) = self.take_line() {
                 return Ok(Some(line));
@@ -97,7 +97,7 @@ type InboundDatagram = (u16, SocketAddr, Vec<u8>);
 
 /// Connects a [`LacFleet`] to its sockets and the clock.
 #[derive(Debug)]
-pub struct FleetIoDriver {
+pub(crate) struct FleetIoDriver {
     fleet: LacFleet,
     sockets: Vec<UdpSocket>,
     inbound: ImpairedLink<InboundDatagram>,
@@ -110,7 +110,7 @@ pub struct FleetIoDriver {
 
 impl FleetIoDriver {
     /// Binds the LACs' sockets and emits the `Ready` event.
-    pub fn new(plan: LoadGeneratorConfig, port: CommandStreams) -> io::Result<Self> {
+    pub(super) fn new(plan: LoadGeneratorConfig, port: CommandStreams) -> io::Result<Self> {
         let sockets = (0..plan.lacs)
             .map(|lac| bind(plan.source(lac), plan.is_over_ip()))
             .collect::<io::Result<Vec<_>>>()?;
@@ -118,7 +118,7 @@ impl FleetIoDriver {
     }
 
     /// Like [`Self::new`], but takes one bound, non-blocking socket per LAC.
-    pub fn with_sockets(
+    pub(crate) fn with_sockets(
         plan: LoadGeneratorConfig,
         mut port: CommandStreams,
         sockets: Vec<UdpSocket>,
@@ -140,7 +140,7 @@ impl FleetIoDriver {
     }
 
     /// Runs until a `Quit` command arrives or the control port is closed.
-    pub fn run(&mut self) -> io::Result<()> {
+    pub(super) fn run(&mut self) -> io::Result<()> {
         let mut buffer = vec![0; MAX_DATAGRAM];
         while !self.quit {
             self.handle_timeouts();

@@ -35,7 +35,7 @@ use super::subscriber::Subscriber;
 use super::timers::{TimerOwner, Timers};
 use super::tunnel::{LacSettings, Tunnel, TunnelEvent};
 use dial::DialSchedule;
-pub use liveness_check::FastPingSettings;
+pub(crate) use liveness_check::FastPingSettings;
 use liveness_check::LivenessCheck;
 use outage_mark::OutageMeasurement;
 use probe::HelloScheduler;
@@ -136,12 +136,12 @@ impl LacFleet {
     }
 
     /// Records the network impairment, which determines whether duplicate PPP packets are expected.
-    pub fn set_impairment(&mut self, impairment: Impairment) {
+    pub(crate) fn set_impairment(&mut self, impairment: Impairment) {
         self.plan.impairment = impairment;
     }
 
     /// Returns how often the event `moment` has occurred.
-    pub fn milestone_count(&self, moment: ProtocolMilestone) -> u64 {
+    pub(crate) fn milestone_count(&self, moment: ProtocolMilestone) -> u64 {
         self.moments[moment as usize]
     }
 

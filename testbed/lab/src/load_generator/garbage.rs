@@ -13,7 +13,7 @@ const SCCRQ: [u8; 20] = [
 ];
 
 /// Returns an endless, deterministic sequence of malformed datagrams.
-pub fn datagrams(seed: u64) -> impl Iterator<Item = Vec<u8>> {
+pub(super) fn datagrams(seed: u64) -> impl Iterator<Item = Vec<u8>> {
     let mut rng = StdRng::seed_from_u64(seed);
     std::iter::from_fn(move || Some(datagram(&mut rng)))
 }

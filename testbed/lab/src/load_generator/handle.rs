@@ -181,7 +181,11 @@ impl Simulator {
     }
 
     /// Waits for an event; others are kept for later.
-    pub fn wait_event(&mut self, within: Duration, wanted: impl Fn(&Event) -> bool) -> Result<Event, Error> {
+    pub(crate) fn wait_event(
+        &mut self,
+        within: Duration,
+        wanted: impl Fn(&Event) -> bool,
+    ) -> Result<Event, Error> {
         if let Some(index) = self.events.iter().position(&wanted) {
             return Ok(self.events.remove(index).expect("just found"));
         }

@@ -1,7 +1,7 @@
 //! Decodes hexadecimal strings in the load generator's commands.
 
 /// Decodes `text`, ignoring whitespace. Returns `None` if it is not valid hexadecimal.
-pub fn decode(text: &str) -> Option<Vec<u8>> {
+pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
     let digits: Option<Vec<u8>> = text
         .chars()
         .filter(|digit| !digit.is_whitespace())

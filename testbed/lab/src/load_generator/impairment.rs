@@ -65,7 +65,7 @@ impl<T: Clone> ImpairedLink<T> {
     }
 
     /// Delays every datagram.
-    pub fn with_latency(self, latency: Duration) -> Self {
+    pub(crate) fn with_latency(self, latency: Duration) -> Self {
         Self { latency, ..self }
     }
 

@@ -238,7 +238,7 @@ impl LivenessResult {
 /// One line of a simulator's output.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum OutputLine {
+pub(crate) enum OutputLine {
     Event(Event),
     Answer(CommandReply),
 }

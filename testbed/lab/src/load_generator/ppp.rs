@@ -7,4 +7,6 @@
 
 mod client;
 
-pub use client::{AllowedAuthMethods, Client, Context, Event, LoginSettings, Phase};
+pub use client::AllowedAuthMethods;
+pub(crate) use client::LoginSettings;
+pub(crate) use client::{Client, Context, Event, Phase};

@@ -8,7 +8,7 @@ const WORDS: usize = 1 << 10;
 
 /// Bitmap of the received sequence numbers.
 #[derive(Clone, Debug)]
-pub struct SeenSequenceNumbers {
+pub(crate) struct SeenSequenceNumbers {
     highest: Option<u16>,
     seen: Box<[u64; WORDS]>,
 }
@@ -21,7 +21,7 @@ impl Default for SeenSequenceNumbers {
 
 impl SeenSequenceNumbers {
     /// Records `ns` and returns whether it was new.
-    pub fn insert(&mut self, ns: u16) -> bool {
+    pub(super) fn insert(&mut self, ns: u16) -> bool {
         let highest = *self.highest.get_or_insert(ns);
         let step = ns.wrapping_sub(highest);
         if (1..WINDOW_SIZE).contains(&step) {

@@ -13,11 +13,11 @@ use super::timers::ArmedTimer;
 
 /// Ping sequence numbers from this value up belong to liveness checks. Lower numbers belong to periodic
 /// pings.
-pub const CHECK_SEQUENCE: u16 = 0x8000;
+pub(crate) const CHECK_SEQUENCE: u16 = 0x8000;
 
 /// A call in progress.
 #[derive(Debug)]
-pub struct Call {
+pub(super) struct Call {
     /// Our session id.
     pub local: SessionId,
     /// The LNS's session ID, once the LNS has accepted the call.
@@ -46,7 +46,7 @@ pub struct Call {
 
 impl Call {
     /// Creates a call. `sequencing` requires sequence numbers in both directions.
-    pub fn new(local: SessionId, serial: u32, sequencing: bool) -> Self {
+    pub(super) fn new(local: SessionId, serial: u32, sequencing: bool) -> Self {
         Self {
             local,
             peer: None,
@@ -65,21 +65,21 @@ impl Call {
         }
     }
 
-    pub fn is_open(&self) -> bool {
+    pub(super) fn is_open(&self) -> bool {
         self.client.as_ref().is_some_and(|client| client.phase() == Phase::Open)
     }
 }
 
 /// The replies that a liveness check is still waiting for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PendingLivenessReplies {
+pub(crate) struct PendingLivenessReplies {
     pub echo_pending: bool,
     pub ping_pending: bool,
 }
 
 /// Ping schedule and statistics of one session.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct PingState {
+pub(crate) struct PingState {
     /// When the next ping is due. `None` while pings are off.
     pub next: Option<Duration>,
     pub sent: u32,
@@ -92,7 +92,7 @@ pub struct PingState {
 
 impl PingState {
     /// Records a sent ping and returns its sequence number. The first ping starts the gap measurement.
-    pub fn note_sent(&mut self, now: Duration, interval: Duration) -> u16 {
+    pub(super) fn note_sent(&mut self, now: Duration, interval: Duration) -> u16 {
         self.sent += 1;
         self.sequence = (self.sequence + 1) % CHECK_SEQUENCE;
         self.last_answer.get_or_insert(now);
@@ -102,31 +102,31 @@ impl PingState {
         self.sequence
     }
 
-    pub fn note_answered(&mut self, now: Duration) {
+    pub(crate) fn note_answered(&mut self, now: Duration) {
         self.answered += 1;
         self.longest_gap = self.gap(now);
         self.last_answer = Some(now);
     }
 
     /// Returns the longest time without a reply, including the current gap.
-    pub fn gap(&self, now: Duration) -> Duration {
+    pub(super) fn gap(&self, now: Duration) -> Duration {
         let silence = self.last_answer.map_or(Duration::ZERO, |last| now.saturating_sub(last));
         self.longest_gap.max(silence)
     }
 
     /// Resets the gap measurement.
-    pub fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.longest_gap = Duration::ZERO;
         self.last_answer = None;
     }
 
     /// Starts a new measurement. A gap in progress is included in its full length.
-    pub fn mark(&mut self) {
+    pub(super) fn mark(&mut self) {
         self.longest_gap = Duration::ZERO;
     }
 
     /// Stops pinging and ends the current gap.
-    pub fn stop(&mut self) {
+    pub(super) fn stop(&mut self) {
         self.next = None;
         self.last_answer = None;
     }
@@ -134,7 +134,7 @@ impl PingState {
 
 /// One subscriber, whether it has a call or not.
 #[derive(Debug)]
-pub struct Subscriber {
+pub(super) struct Subscriber {
     /// The tunnel that its calls go through.
     pub tunnel: u32,
     pub login: Arc<LoginSettings>,
@@ -154,7 +154,7 @@ pub struct Subscriber {
 }
 
 impl Subscriber {
-    pub fn new(tunnel: u32, login: Arc<LoginSettings>) -> Self {
+    pub(super) fn new(tunnel: u32, login: Arc<LoginSettings>) -> Self {
         Self {
             tunnel,
             login,
@@ -171,33 +171,38 @@ impl Subscriber {
     }
 
     /// Returns whether the subscriber can place a new call.
-    pub fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.call.is_none() && self.state != SessionState::Pending
     }
 
-    pub fn is_open(&self) -> bool {
+    pub(super) fn is_open(&self) -> bool {
         self.call.as_ref().is_some_and(Call::is_open)
     }
 
     /// Returns whether the server renegotiated the current or the last call.
-    pub fn has_renegotiated(&self) -> bool {
+    pub(crate) fn has_renegotiated(&self) -> bool {
         self.renegotiated || self.call.as_ref().is_some_and(|call| call.renegotiated)
     }
 
     /// Returns the number of LCP Configure-Requests from the LNS in the current call.
-    pub fn lcp_requests(&self) -> u32 {
+    pub(super) fn lcp_requests(&self) -> u32 {
         let client = self.call.as_ref().and_then(|call| call.client.as_ref());
         client.map_or(0, Client::lcp_requests)
     }
 
-    pub fn poll_timeout(&self) -> Option<Duration> {
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
         let Some(call) = &self.call else { return self.redial_timer };
         let client = call.client.as_ref().and_then(Client::poll_timeout);
         [client, call.ping.next, self.redial_timer].into_iter().flatten().min()
     }
 
     /// Ends the call and adds its ping statistics to the totals.
-    pub fn end_call(&mut self, state: SessionState, reason: Option<String>, now: Duration) -> Option<Call> {
+    pub(super) fn end_call(
+        &mut self,
+        state: SessionState,
+        reason: Option<String>,
+        now: Duration,
+    ) -> Option<Call> {
         self.state = state;
         self.reason = reason;
         self.address = None;
@@ -210,7 +215,7 @@ impl Subscriber {
     }
 
     /// Returns the pings sent, the pings answered and the longest gap, including the current call.
-    pub fn pings(&self, now: Duration) -> (u32, u32, Duration) {
+    pub(super) fn pings(&self, now: Duration) -> (u32, u32, Duration) {
         let present = self.call.as_ref().map_or(PingState::default(), |call| call.ping);
         (
             self.past.sent + present.sent,

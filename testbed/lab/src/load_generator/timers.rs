@@ -9,24 +9,24 @@ use std::time::Duration;
 
 /// The tunnel or subscriber that a timer belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TimerOwner {
+pub(crate) enum TimerOwner {
     Tunnel(u32),
     Subscriber(u32),
 }
 
 /// Stored by the timer's owner: the due time of its valid heap entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ArmedTimer(Option<Duration>);
+pub(crate) struct ArmedTimer(Option<Duration>);
 
 /// All timers, earliest first.
 #[derive(Debug, Default)]
-pub struct Timers {
+pub(super) struct Timers {
     heap: BinaryHeap<Reverse<(Duration, TimerOwner)>>,
 }
 
 impl Timers {
     /// Ensures that `owner` is woken at `due` or earlier.
-    pub fn schedule(&mut self, owner: TimerOwner, reminder: &mut ArmedTimer, due: Option<Duration>) {
+    pub(super) fn schedule(&mut self, owner: TimerOwner, reminder: &mut ArmedTimer, due: Option<Duration>) {
         let Some(due) = due else { return };
         if reminder.0.is_none_or(|set| due < set) {
             reminder.0 = Some(due);
@@ -35,12 +35,12 @@ impl Timers {
     }
 
     /// Returns when the next timer expires.
-    pub fn poll_timeout(&self) -> Option<Duration> {
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
         self.heap.peek().map(|Reverse((due, _))| *due)
     }
 
     /// Removes and returns the next expired timer.
-    pub fn take_due(&mut self, now: Duration) -> Option<(Duration, TimerOwner)> {
+    pub(super) fn take_due(&mut self, now: Duration) -> Option<(Duration, TimerOwner)> {
         let due = self.heap.peek().is_some_and(|Reverse((due, _))| *due <= now);
         due.then(|| self.heap.pop().expect("just peeked").0)
     }
@@ -48,7 +48,7 @@ impl Timers {
 
 impl ArmedTimer {
     /// Returns whether the entry that expired at `due` is the valid one, and disarms the timer if so.
-    pub fn take(&mut self, due: Duration) -> bool {
+    pub(super) fn take(&mut self, due: Duration) -> bool {
         let counts = self.0 == Some(due);
         if counts {
             self.0 = None;

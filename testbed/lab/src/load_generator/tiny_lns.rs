@@ -10,7 +10,7 @@ use holdfast_protocol::iana::framing;
 use holdfast_protocol::message::{Icrp, Message, Sccrp};
 use holdfast_protocol::{SessionId, TunnelId};
 
-pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
+pub(super) const ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
 const AUTHENTICATE_BY_PAP: [u8; 10] = [3, 4, 0xc0, 0x23, 5, 6, 0xde, 0xad, 0xbe, 0xef];
 
 #[derive(Debug)]
@@ -30,7 +30,7 @@ struct Session {
 
 /// The minimal LNS and its outgoing datagrams.
 #[derive(Debug, Default)]
-pub struct TinyLns {
+pub(crate) struct TinyLns {
     tunnels: HashMap<TunnelId, LnsTunnel>,
     pub outbox: Vec<(SocketAddr, Vec<u8>)>,
     next_tunnel: u16,
@@ -40,7 +40,7 @@ pub struct TinyLns {
 }
 
 impl TinyLns {
-    pub fn handle_datagram(&mut self, from: SocketAddr, octets: &[u8]) {
+    pub(super) fn handle_datagram(&mut self, from: SocketAddr, octets: &[u8]) {
         if self.dead {
             return;
         }
@@ -68,7 +68,7 @@ impl TinyLns {
     }
 
     /// Sends a PPP frame to every session.
-    pub fn send_to_all(&mut self, frame: &[u8]) {
+    pub(crate) fn send_to_all(&mut self, frame: &[u8]) {
         let sessions: Vec<_> = self
             .tunnels
             .iter()

@@ -23,7 +23,7 @@ pub const UNANSWERED: &str = "control channel unanswered";
 
 /// An event of a tunnel or one of its calls.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TunnelEvent {
+pub(crate) enum TunnelEvent {
     Up,
     /// The tunnel ended unexpectedly, with all its calls.
     Down {
@@ -49,7 +49,7 @@ pub enum TunnelEvent {
 
 /// State of the control connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub(super) enum State {
     /// Not opened yet, or ended.
     Idle,
     /// The SCCRQ has been sent.
@@ -61,7 +61,7 @@ pub enum State {
 
 /// Settings shared by all tunnels of a LAC.
 #[derive(Clone, Debug)]
-pub struct LacSettings {
+pub(crate) struct LacSettings {
     pub host_name: Vec<u8>,
     pub secret: Option<Secret>,
     /// Does not challenge the LNS.
@@ -78,7 +78,7 @@ impl LacSettings {
 
 /// A tunnel as its LAC sees it.
 #[derive(Debug)]
-pub struct Tunnel {
+pub(super) struct Tunnel {
     pub lac: u16,
     pub state: State,
     /// Local tunnel ID. It changes each time the tunnel is opened.
@@ -103,7 +103,7 @@ pub struct Tunnel {
 }
 
 impl Tunnel {
-    pub fn new(lac: u16, remote: SocketAddr) -> Self {
+    pub(super) fn new(lac: u16, remote: SocketAddr) -> Self {
         Self {
             lac,
             state: State::Idle,
@@ -124,7 +124,7 @@ impl Tunnel {
     }
 
     /// Sends the SCCRQ. `local` must be new, `challenge` random.
-    pub fn open(&mut self, now: Duration, traits: &LacSettings, local: TunnelId, challenge: [u8; 16]) {
+    pub(super) fn open(&mut self, now: Duration, traits: &LacSettings, local: TunnelId, challenge: [u8; 16]) {
         let waiting = std::mem::take(&mut self.waiting);
         *self = Self { waiting, timer: self.timer, ..Self::new(self.lac, self.remote) };
         (self.local, self.challenge) = (local, challenge);
@@ -146,54 +146,59 @@ impl Tunnel {
     }
 
     /// Discards all state, as after a power loss.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         *self = Self { timer: self.timer, ..Self::new(self.lac, self.remote) };
     }
 
     /// Whether the tunnel that has just gone down had been up.
-    pub fn take_up(&mut self) -> bool {
+    pub(crate) fn take_up(&mut self) -> bool {
         std::mem::take(&mut self.up)
     }
 
     /// Returns the time since which the tunnel has been waiting for an acknowledgement.
-    pub fn unanswered_since(&self) -> Option<Duration> {
+    pub(crate) fn unanswered_since(&self) -> Option<Duration> {
         self.channel.unanswered_since()
     }
 
     /// Sets a fixed retransmission interval.
-    pub fn set_retransmit_interval(&mut self, repeat: Option<Duration>) {
+    pub(crate) fn set_retransmit_interval(&mut self, repeat: Option<Duration>) {
         self.channel.set_retransmit_interval(repeat);
     }
 
     /// Whether a HELLO is not acknowledged yet.
-    pub fn awaits_hello(&self) -> bool {
+    pub(crate) fn awaits_hello(&self) -> bool {
         self.hello_pending
     }
 
     /// Returns the number of retransmissions since the tunnel was last opened.
-    pub fn retransmitted(&self) -> u64 {
+    pub(super) fn retransmitted(&self) -> u64 {
         self.channel.retransmitted
     }
 
     /// The LNS's id of the tunnel, once known.
-    pub fn peer(&self) -> Option<TunnelId> {
+    pub(super) fn peer(&self) -> Option<TunnelId> {
         self.channel.peer
     }
 
     /// Returns the subscriber index for a local session ID.
-    pub fn subscriber(&self, session: SessionId) -> Option<u32> {
+    pub(super) fn subscriber(&self, session: SessionId) -> Option<u32> {
         self.calls.get(&session).copied()
     }
 
     /// Removes all calls and returns their subscribers.
-    pub fn take_calls(&mut self) -> Vec<u32> {
+    pub(crate) fn take_calls(&mut self) -> Vec<u32> {
         let mut subscribers: Vec<u32> = self.calls.drain().map(|(_, subscriber)| subscriber).collect();
         subscribers.sort_unstable();
         subscribers
     }
 
     /// Sends an ICRQ or an OCRQ; `None` when all session ids are in use.
-    pub fn place_call(&mut self, subscriber: u32, serial: u32, is_outgoing: bool) -> Option<SessionId> {
+    pub(super) fn place_call(
+        &mut self,
+        subscriber: u32,
+        serial: u32,
+        is_outgoing: bool,
+    ) -> Option<SessionId> {
         let session = self.unused_session()?;
         self.calls.insert(session, subscriber);
         if is_outgoing {
@@ -216,41 +221,41 @@ impl Tunnel {
     }
 
     /// Sends the ICCN to the LNS's session `peer`.
-    pub fn connect_call(&mut self, peer: SessionId, iccn: Iccn) {
+    pub(crate) fn connect_call(&mut self, peer: SessionId, iccn: Iccn) {
         self.send(&Message::Iccn(Box::new(iccn)), Some(peer), MessageTag::Connect);
     }
 
     /// Sends a CDN and forgets the call.
-    pub fn end_call(&mut self, session: SessionId, peer: Option<SessionId>, result: u16) {
+    pub(super) fn end_call(&mut self, session: SessionId, peer: Option<SessionId>, result: u16) {
         self.calls.remove(&session);
         let cdn = Cdn { assigned_session_id: Some(session), ..Cdn::new(ResultCode::new(result)) };
         self.send(&Message::Cdn(cdn), peer, MessageTag::Clear);
     }
 
     /// Removes the call without sending a CDN.
-    pub fn forget_call(&mut self, session: SessionId) {
+    pub(crate) fn forget_call(&mut self, session: SessionId) {
         self.calls.remove(&session);
     }
 
     /// Sends a StopCCN.
-    pub fn close(&mut self, result: u16) {
+    pub(super) fn close(&mut self, result: u16) {
         self.state = State::Closing;
         let stop = StopCcn { assigned_tunnel_id: Some(self.local), result: ResultCode::new(result) };
         self.send(&Message::StopCcn(stop), None, MessageTag::Plain);
     }
 
     /// Sends a HELLO.
-    pub fn hello(&mut self) {
+    pub(super) fn hello(&mut self) {
         self.hello_pending = true;
         self.send(&Message::Hello, None, MessageTag::Hello);
     }
 
     /// Records traffic from the LNS. Any message, including data, postpones the next HELLO.
-    pub fn note_received(&mut self, now: Duration) {
+    pub(super) fn note_received(&mut self, now: Duration) {
         self.last_received = now;
     }
 
-    pub fn handle_control(
+    pub(crate) fn handle_control(
         &mut self,
         now: Duration,
         traits: &LacSettings,
@@ -271,14 +276,14 @@ impl Tunnel {
         }
     }
 
-    pub fn poll_timeout(&self) -> Option<Duration> {
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
         let wants_hello =
             self.state == State::Established && !self.hello_interval.is_zero() && !self.hello_pending;
         let hello = wants_hello.then(|| self.last_received + self.hello_interval);
         [self.channel.poll_timeout(), hello].into_iter().flatten().min()
     }
 
-    pub fn handle_timeout(&mut self, now: Duration, events: &mut Vec<TunnelEvent>) {
+    pub(super) fn handle_timeout(&mut self, now: Duration, events: &mut Vec<TunnelEvent>) {
         if self.channel.handle_timeout(now).is_err() {
             let was = std::mem::replace(&mut self.state, State::Idle);
             self.channel = Channel::new();
@@ -297,7 +302,7 @@ impl Tunnel {
     }
 
     /// The next datagram to send.
-    pub fn poll_transmit(&mut self, now: Duration) -> Option<OutgoingDatagram> {
+    pub(super) fn poll_transmit(&mut self, now: Duration) -> Option<OutgoingDatagram> {
         self.channel.poll_transmit(now)
     }
 

@@ -60,7 +60,7 @@ struct PhaseResult {
 
 /// Result of [`aggregate`].
 #[derive(Debug, Serialize)]
-pub struct AggregateRateLimitResult {
+pub(crate) struct AggregateRateLimitResult {
     rows: Vec<PhaseResult>,
 }
 
@@ -75,7 +75,7 @@ struct TrafficGenerator {
 }
 
 /// Runs all phases once.
-pub fn aggregate(program: &Path) -> Result<AggregateRateLimitResult> {
+pub(crate) fn aggregate(program: &Path) -> Result<AggregateRateLimitResult> {
     let cores = cores::CpuCoreAssignment::divide(&cores::allowed()?, 1);
     let mut bed = ClusterTopology::with_members(3, program, &cores, configuration())?;
     let mut lac = Lac::dial(&bed, BenchSessionKind::Plain)?;

@@ -81,12 +81,12 @@ struct CaseResult {
 
 /// Result of [`anchored`].
 #[derive(Debug, Serialize)]
-pub struct SequencedAndMppeResult {
+pub(crate) struct SequencedAndMppeResult {
     rows: Vec<CaseResult>,
 }
 
 /// Measures every case `rounds` times, alternately.
-pub fn anchored(program: &Path, rounds: usize) -> Result<SequencedAndMppeResult> {
+pub(crate) fn anchored(program: &Path, rounds: usize) -> Result<SequencedAndMppeResult> {
     let cores = cores::CpuCoreAssignment::divide(&cores::allowed()?, 1);
     let bed = ClusterTopology::build(program, &cores)?;
     let lacs = [BenchSessionKind::Plain, BenchSessionKind::Sequenced, BenchSessionKind::Mppe]
@@ -202,7 +202,7 @@ impl CaseResult {
 
 impl SequencedAndMppeResult {
     /// Whether every case has forwarded its packets.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.rows.iter().all(|row| row.loss <= LOSS_MAX)
     }
 }

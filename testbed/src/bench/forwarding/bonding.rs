@@ -48,7 +48,7 @@ struct Case {
 
 /// Result of one case of [`bonding`].
 #[derive(Debug, Serialize)]
-pub struct BondingResult {
+pub(crate) struct BondingResult {
     case: String,
     mode: &'static str,
     goodput_mbit_s: f64,
@@ -62,7 +62,7 @@ pub struct BondingResult {
 }
 
 /// Runs the cases whose name contains `filter`. Each has its own customer.
-pub fn bonding(program: &Path, filter: &str) -> impl Iterator<Item = (String, Result<BondingResult>)> {
+pub(crate) fn bonding(program: &Path, filter: &str) -> impl Iterator<Item = (String, Result<BondingResult>)> {
     let mut cluster = None;
     let mut run = move |number, case: &Case| {
         let bed = match cluster.take().filter(|(has_fast_path, _)| *has_fast_path == case.has_fast_path) {

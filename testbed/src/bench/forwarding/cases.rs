@@ -6,7 +6,7 @@ use super::server::ServerKind;
 
 /// `Up` is towards the core, `Down` is towards the subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
+pub(crate) enum Direction {
     Up,
     Down,
 }
@@ -22,7 +22,7 @@ impl fmt::Display for Direction {
 
 /// How the generator sends UDP load. A case uses only one mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum SendMode {
+pub(crate) enum SendMode {
     /// Single datagrams, as a router sends them; each belongs to the next session
     Plain,
     /// Bursts sent with UDP_SEGMENT; each burst belongs to the next session
@@ -40,7 +40,7 @@ impl fmt::Display for SendMode {
 
 /// Size of the inner IP packets, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PacketSize {
+pub(crate) enum PacketSize {
     Octets(u16),
     /// 64, 576 and 1400 bytes in the ratio 7:4:1.
     Mix,
@@ -48,7 +48,7 @@ pub enum PacketSize {
 
 impl PacketSize {
     /// Returns one cycle of packet sizes.
-    pub fn sequence(self) -> Vec<usize> {
+    pub(super) fn sequence(self) -> Vec<usize> {
         match self {
             Self::Octets(octets) => vec![usize::from(octets)],
             // The sizes are interleaved.
@@ -68,7 +68,7 @@ impl fmt::Display for PacketSize {
 
 /// The background load during a latency measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BackgroundLoad {
+pub(crate) enum BackgroundLoad {
     /// No load, only the 1,000 probes per second.
     Nothing,
     /// Load at half the rate that the same server reached in this direction.
@@ -86,7 +86,7 @@ impl fmt::Display for BackgroundLoad {
 
 /// A case that loops single packets through the server, to reach rates that no generator can offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FrameLoopCase {
+pub(crate) struct FrameLoopCase {
     pub direction: Direction,
     /// Size of an inner packet.
     pub octets: u16,
@@ -106,7 +106,7 @@ impl fmt::Display for FrameLoopCase {
 
 /// One benchmark case, which is measured on each server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BenchCase {
+pub(crate) enum BenchCase {
     Udp {
         direction: Direction,
         send_mode: SendMode,
@@ -157,7 +157,7 @@ impl fmt::Display for BenchCase {
 
 /// Cases that share one server configuration and run without a server restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CaseGroup {
+pub(crate) struct CaseGroup {
     /// Prefix of the case names. Empty for the default configuration.
     pub name: &'static str,
     /// Number of CPU cores for the server, which is also Holdfast's number of shards.
@@ -175,27 +175,27 @@ pub struct CaseGroup {
 }
 
 impl CaseGroup {
-    pub fn has_loop_cases(&self) -> bool {
+    pub(crate) fn has_loop_cases(&self) -> bool {
         self.cells.iter().any(|cell| matches!(cell, BenchCase::FrameLoop(_)))
     }
 
     /// Whether any case uses inner IPv6 packets.
-    pub fn has_ipv6(&self) -> bool {
+    pub(crate) fn has_ipv6(&self) -> bool {
         self.cells.iter().any(|cell| matches!(cell, BenchCase::FrameLoop(FrameLoopCase { ipv6: true, .. })))
     }
 
     /// Returns the full name of a case in this group.
-    pub fn name_of(&self, cell: &BenchCase) -> String {
+    pub(crate) fn name_of(&self, cell: &BenchCase) -> String {
         self.prefixed(&cell.to_string())
     }
 
     /// Prepends the group's name to `name`.
-    pub fn prefixed(&self, name: &str) -> String {
+    pub(crate) fn prefixed(&self, name: &str) -> String {
         if self.name.is_empty() { name.to_owned() } else { format!("{}/{name}", self.name) }
     }
 
     /// Keeps only the cases whose name contains one of the patterns.
-    pub fn retain_matching(&mut self, patterns: &[String]) {
+    pub(crate) fn retain_matching(&mut self, patterns: &[String]) {
         let named = self.clone();
         self.cells.retain(|cell| {
             let name = named.name_of(cell);
@@ -207,7 +207,7 @@ impl CaseGroup {
 const BOTH_DIRECTIONS: [Direction; 2] = [Direction::Up, Direction::Down];
 
 /// Returns the eight cases of `--quick`.
-pub fn quick(sending: SendMode) -> Vec<CaseGroup> {
+pub(crate) fn quick(sending: SendMode) -> Vec<CaseGroup> {
     let mut cells = Vec::new();
     for size in [64, 1400] {
         cells.extend(udp(sending, PacketSize::Octets(size), 1));
@@ -236,7 +236,7 @@ pub fn quick(sending: SendMode) -> Vec<CaseGroup> {
 
 /// Returns the names of the `--quick` cases for the test suite: first those for both servers, then those for
 /// the fast path.
-pub fn quick_case_names() -> [Vec<String>; 2] {
+pub(crate) fn quick_case_names() -> [Vec<String>; 2] {
     let stages = quick(SendMode::Plain);
     [false, true].map(|is_fast| {
         let selected = stages.iter().filter(|group| group.fast.is_empty() != is_fast);
@@ -245,7 +245,7 @@ pub fn quick_case_names() -> [Vec<String>; 2] {
 }
 
 /// Returns all cases.
-pub fn full() -> Vec<CaseGroup> {
+pub(crate) fn full() -> Vec<CaseGroup> {
     vec![
         one_core(),
         several_cores("2-shards", 2),
@@ -268,7 +268,7 @@ pub fn full() -> Vec<CaseGroup> {
 
 /// Sessions in the large-table groups. l2tpns supports at most [`L2TPNS_MAX_SESSIONS`].
 const MANY_SESSIONS: u32 = 100_000;
-pub const L2TPNS_MAX_SESSIONS: u32 = 60_000 - 1;
+pub(crate) const L2TPNS_MAX_SESSIONS: u32 = 60_000 - 1;
 
 fn one_core() -> CaseGroup {
     let mut cells = Vec::new();
@@ -330,9 +330,9 @@ fn many_sessions() -> CaseGroup {
 }
 
 /// A rate limit in Mbit/s that no session reaches.
-pub const UNREACHABLE_RATE: u32 = 10_000;
+pub(crate) const UNREACHABLE_RATE: u32 = 10_000;
 /// Packet size in the rate limit cases.
-pub const RATE_PACKET_BYTES: u16 = 1400;
+pub(crate) const RATE_PACKET_BYTES: u16 = 1400;
 
 /// Cases for rate limit accuracy, with every session at its limit.
 fn at_rate(name: &'static str, rate: u32, sessions: u32) -> CaseGroup {

@@ -12,14 +12,14 @@
 use super::packet::tcp_checksum_is_valid;
 
 /// Size of `virtio_net_hdr` in bytes.
-pub const VNET_HEADER: usize = 10;
+pub(crate) const VNET_HEADER: usize = 10;
 const NEEDS_CHECKSUM: u8 = 1;
 const GSO_TCP_IPV4: u8 = 1;
 
 const IP_HEADER: usize = 20;
 const MAX_PACKET: usize = 65_535;
 /// Maximum segments per run, which is also the number of payload slices per system call.
-pub const SEGMENTS: usize = 64;
+pub(crate) const SEGMENTS: usize = 64;
 const PROTOCOL_TCP: u8 = 6;
 /// Field offsets in the TCP header.
 const SEQUENCE: usize = 4;
@@ -30,7 +30,7 @@ const PSH: u8 = 0x08;
 
 /// The leading segments of the input that are coalesced into one packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CoalescedSegments {
+pub(crate) struct CoalescedSegments {
     pub packets: usize,
     /// The `virtio_net_hdr`, IPv4 and TCP headers that precede the payloads. Only `virtio_net_hdr` for a
     /// packet that is not coalesced.
@@ -42,10 +42,10 @@ pub struct CoalescedSegments {
 /// The server corrupted a TCP segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a TCP segment came through the server with a wrong checksum")]
-pub struct WrongChecksum;
+pub(crate) struct WrongChecksum;
 
 /// Returns the run that starts with the first packet. `packets` must not be empty.
-pub fn first_run(packets: &[&[u8]]) -> Result<CoalescedSegments, WrongChecksum> {
+pub(crate) fn first_run(packets: &[&[u8]]) -> Result<CoalescedSegments, WrongChecksum> {
     let single = CoalescedSegments { packets: 1, header: vec![0; VNET_HEADER], skip: 0 };
     let Some(first) = Segment::parse(packets[0]) else {
         return Ok(single);

@@ -8,7 +8,7 @@ use nix::unistd::Pid;
 
 /// A division of the cores that this process may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CpuCoreAssignment {
+pub(crate) struct CpuCoreAssignment {
     /// Reserved for the server, if the machine has enough cores.
     pub server: Vec<usize>,
     /// Cores for the generator, the receivers and the simulator. Never empty.
@@ -17,7 +17,7 @@ pub struct CpuCoreAssignment {
 
 impl CpuCoreAssignment {
     /// Gives the server the last `wanted` cores of `all`, the process's initial affinity set.
-    pub fn divide(all: &[usize], wanted: usize) -> Self {
+    pub(crate) fn divide(all: &[usize], wanted: usize) -> Self {
         let first = all.len().saturating_sub(wanted);
         let server = all[first..].to_vec();
         // With too few cores, all are shared. The benchmark still runs, but its results mean little.
@@ -26,7 +26,7 @@ impl CpuCoreAssignment {
     }
 
     /// Formats the server's cores for `taskset -c`.
-    pub fn server_list(&self) -> String {
+    pub(crate) fn server_list(&self) -> String {
         let names: Vec<String> = self.server.iter().map(ToString::to_string).collect();
         names.join(",")
     }
@@ -39,18 +39,18 @@ impl fmt::Display for CpuCoreAssignment {
 }
 
 /// The cores that the calling thread may use.
-pub fn allowed() -> Result<Vec<usize>> {
+pub(crate) fn allowed() -> Result<Vec<usize>> {
     let set = sched_getaffinity(Pid::from_raw(0)).map_err(|error| Error::io("cores", error.into()))?;
     Ok((0..CpuSet::count()).filter(|core| set.is_set(*core).unwrap_or(false)).collect())
 }
 
 /// Pins the calling thread. Threads and processes that it starts inherit the affinity.
-pub fn pin(cores: &[usize]) -> Result<()> {
+pub(crate) fn pin(cores: &[usize]) -> Result<()> {
     pin_thread(0, cores)
 }
 
 /// Pins a thread by its id.
-pub fn pin_thread(thread: u32, cores: &[usize]) -> Result<()> {
+pub(crate) fn pin_thread(thread: u32, cores: &[usize]) -> Result<()> {
     let mut set = CpuSet::new();
     for core in cores {
         set.set(*core).map_err(|error| Error::io("cores", error.into()))?;

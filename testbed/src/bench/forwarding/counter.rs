@@ -11,18 +11,18 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::namespace::Namespace;
 
 /// Ethernet, IPv4 and UDP.
-pub const OUTER_HEADERS: u64 = 14 + 20 + 8;
+pub(crate) const OUTER_HEADERS: u64 = 14 + 20 + 8;
 
 /// Reads an interface's counters through a `/proc/net/dev` file that was opened in its namespace.
 #[derive(Debug)]
-pub struct InterfaceCounterReader {
+pub(crate) struct InterfaceCounterReader {
     file: Mutex<File>,
     interface: String,
 }
 
 /// Receive counters of an interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RxCounts {
+pub(crate) struct RxCounts {
     pub octets: u64,
     /// A super-packet counts as one packet.
     pub packets: u64,
@@ -31,7 +31,7 @@ pub struct RxCounts {
 }
 
 impl RxCounts {
-    pub fn since(self, before: Self) -> Self {
+    pub(crate) fn since(self, before: Self) -> Self {
         Self {
             octets: self.octets - before.octets,
             packets: self.packets - before.packets,
@@ -40,13 +40,13 @@ impl RxCounts {
     }
 
     /// Returns the bytes of UDP payload.
-    pub fn payload(self) -> u64 {
+    pub(crate) fn payload(self) -> u64 {
         self.octets.saturating_sub(self.packets * OUTER_HEADERS)
     }
 }
 
 impl InterfaceCounterReader {
-    pub fn open(namespace: &Namespace, interface: &str) -> Result<Self> {
+    pub(crate) fn open(namespace: &Namespace, interface: &str) -> Result<Self> {
         let path = "/proc/thread-self/net/dev";
         let file = namespace.enter(|| File::open(path))?;
         Ok(Self {
@@ -55,7 +55,7 @@ impl InterfaceCounterReader {
         })
     }
 
-    pub fn read(&self) -> Result<RxCounts> {
+    pub(crate) fn read(&self) -> Result<RxCounts> {
         let mut text = String::new();
         let mut file = self.file.lock().expect("no thread panics with the lock held");
         file.rewind()

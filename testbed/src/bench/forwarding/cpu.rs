@@ -11,7 +11,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Cumulative CPU time in seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct CpuTime {
+pub(crate) struct CpuTime {
     /// The process's time in user space. `system` is its time in the kernel.
     pub user: f64,
     pub system: f64,
@@ -21,7 +21,7 @@ pub struct CpuTime {
 
 impl CpuTime {
     /// Reads the current totals.
-    pub fn now(pid: u32) -> Result<Self> {
+    pub(crate) fn now(pid: u32) -> Result<Self> {
         let read = |path: String| fs::read_to_string(&path).map_err(|source| Error::io(&path, source));
         let (user, system) = parse_process_times(&read(format!("/proc/{pid}/stat"))?)
             .ok_or_else(|| Error::unmet("no times in /proc/PID/stat"))?;
@@ -30,7 +30,7 @@ impl CpuTime {
         Ok(Self { user, system, machine })
     }
 
-    pub fn since(self, before: Self) -> Self {
+    pub(crate) fn since(self, before: Self) -> Self {
         Self {
             user: self.user - before.user,
             system: self.system - before.system,
@@ -40,7 +40,7 @@ impl CpuTime {
 }
 
 /// Returns this process's nice value, from -20 to 19 (nice(1)).
-pub fn own_niceness() -> Result<i32> {
+pub(crate) fn own_niceness() -> Result<i32> {
     let path = "/proc/self/stat";
     let stat = fs::read_to_string(path).map_err(|source| Error::io(path, source))?;
     niceness(&stat).ok_or_else(|| Error::unmet("no niceness in /proc/self/stat"))
@@ -52,7 +52,7 @@ fn niceness(stat: &str) -> Option<i32> {
 }
 
 /// Returns the CPU time of all threads of a process, with nanosecond resolution.
-pub fn process_cpu_time(pid: u32) -> Result<Duration> {
+pub(crate) fn process_cpu_time(pid: u32) -> Result<Duration> {
     let path = format!("/proc/{pid}/task");
     let threads = fs::read_dir(&path).map_err(|source| Error::io(&path, source))?;
     // The time of threads that have exited is not included.
@@ -64,28 +64,28 @@ pub fn process_cpu_time(pid: u32) -> Result<Duration> {
 
 /// Cumulative busy and total ticks of a set of cores.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct CoreTicks {
+pub(crate) struct CoreTicks {
     busy: f64,
     all: f64,
 }
 
 impl CoreTicks {
     /// Reads the current totals.
-    pub fn now(cores: &[usize]) -> Result<Self> {
+    pub(crate) fn now(cores: &[usize]) -> Result<Self> {
         let path = "/proc/stat";
         let stat = fs::read_to_string(path).map_err(|source| Error::io(path, source))?;
         Ok(parse_core_ticks(&stat, cores))
     }
 
     /// The idle time since `before`. A tickless kernel measures it, whereas it only samples the busy time.
-    pub fn idle_since(self, before: Self) -> Duration {
+    pub(crate) fn idle_since(self, before: Self) -> Duration {
         Duration::from_secs_f64(
             ((self.all - self.busy) - (before.all - before.busy)).max(0.0) / TICKS_PER_SECOND,
         )
     }
 
     /// Returns the cores' utilization since `before`, in percent.
-    pub fn busy_since(self, before: Self) -> f64 {
+    pub(crate) fn busy_since(self, before: Self) -> f64 {
         100.0 * (self.busy - before.busy) / (self.all - before.all).max(1.0)
     }
 }

@@ -43,12 +43,12 @@ struct CaseResult {
 
 /// Result of [`ethernet`].
 #[derive(Debug, Serialize)]
-pub struct EthernetBenchResult {
+pub(crate) struct EthernetBenchResult {
     rows: Vec<CaseResult>,
 }
 
 /// Measures every case `rounds` times, alternately.
-pub fn ethernet(program: &Path, rounds: usize) -> Result<EthernetBenchResult> {
+pub(crate) fn ethernet(program: &Path, rounds: usize) -> Result<EthernetBenchResult> {
     holdfast_host::apt::install_missing(&[("qemu-system-x86_64", "qemu-system-x86")])?;
     let cores = cores::CpuCoreAssignment::divide(&cores::allowed()?, 1);
     let _buffers = super::topology::raise_buffers()?;

@@ -20,7 +20,7 @@ use super::sessions::Subscriber;
 use super::topology::{BenchTopology, FIRST_SUBSCRIBER, LACS, POOL, lac_address};
 
 /// Runs one frame loop case on a server whose sessions are up.
-pub fn measure(fixture: &ServerFixture<'_>, wheel: &FrameLoopCase) -> Result<Vec<MeasuredValue>> {
+pub(crate) fn measure(fixture: &ServerFixture<'_>, wheel: &FrameLoopCase) -> Result<Vec<MeasuredValue>> {
     let Some(threads) = fixture.threads else {
         return Ok(Vec::new());
     };
@@ -40,7 +40,7 @@ pub fn measure(fixture: &ServerFixture<'_>, wheel: &FrameLoopCase) -> Result<Vec
     Ok(readings)
 }
 
-pub fn loop_sessions(subscribers: &[Subscriber]) -> Vec<LoopSubscriber> {
+pub(crate) fn loop_sessions(subscribers: &[Subscriber]) -> Vec<LoopSubscriber> {
     let member = |subscriber: &Subscriber| LoopSubscriber {
         address: subscriber.address.into(),
         ids: Some(subscriber.ids),
@@ -49,7 +49,7 @@ pub fn loop_sessions(subscribers: &[Subscriber]) -> Vec<LoopSubscriber> {
 }
 
 /// Gives each session an IPv6 address from the link prefix that the node assigned to it.
-pub fn move_to_ipv6<'a>(
+pub(crate) fn move_to_ipv6<'a>(
     members: impl IntoIterator<Item = &'a mut LoopSubscriber>,
     node: &NodeUnderTest,
 ) -> Result<()> {
@@ -69,10 +69,10 @@ pub fn move_to_ipv6<'a>(
 }
 
 /// Name of the metric for the share of packets that took the fast path.
-pub const FAST_PATH_SHARE: &str = "by-kernel";
+pub(crate) const FAST_PATH_SHARE: &str = "by-kernel";
 
 /// Returns the fast path's packet count, or `None` if the server has no fast path.
-pub fn fast_path_packets(server: &Server) -> Result<Option<u64>> {
+pub(crate) fn fast_path_packets(server: &Server) -> Result<Option<u64>> {
     let Server::Holdfast(node) = server else {
         return Ok(None);
     };
@@ -85,7 +85,7 @@ pub fn fast_path_packets(server: &Server) -> Result<Option<u64>> {
 }
 
 /// Returns the percentage of `packets` that took the fast path since the count was `before`.
-pub fn fast_path_share_since(
+pub(crate) fn fast_path_share_since(
     server: &Server,
     before: Option<u64>,
     packets: u64,
@@ -98,7 +98,7 @@ pub fn fast_path_share_since(
 }
 
 /// Measures plain kernel routing of the same packets, without L2TP or an LNS.
-pub fn measure_kernel_routing(
+pub(crate) fn measure_kernel_routing(
     plan: &BenchRunParams,
     bed: &BenchTopology,
     threads: &NapiThreads,

@@ -17,7 +17,7 @@ const ATTEMPTS: u32 = 3;
 
 /// Checks that one packet in each direction arrives intact. Returns the server's downstream encapsulation
 /// overhead in bytes.
-pub fn overhead(bed: &BenchTopology, sessions: &EstablishedSessions) -> Result<usize> {
+pub(crate) fn overhead(bed: &BenchTopology, sessions: &EstablishedSessions) -> Result<usize> {
     let mut found = exchange_packets(bed, sessions);
     for _ in 1..ATTEMPTS {
         found = found.or_else(|_| exchange_packets(bed, sessions));

@@ -76,7 +76,7 @@ pub(super) struct ServerFixture<'a> {
 impl ServerFixture<'_> {
     /// Sets up the sessions and checks forwarding. If `few` is set, also measures the memory growth from
     /// `few` sessions to all.
-    pub fn prepare(&mut self, sessions: u32, few: Option<u32>) -> Result<()> {
+    pub(super) fn prepare(&mut self, sessions: u32, few: Option<u32>) -> Result<()> {
         self.sessions.open_tunnels()?;
         let before = few.map(|few| {
             self.sessions.dial(few)?;
@@ -100,11 +100,11 @@ impl ServerFixture<'_> {
     }
 
     /// Adds the server's name and last log lines to an error.
-    pub fn with_server_log(&self, error: Error) -> Error {
+    pub(crate) fn with_server_log(&self, error: Error) -> Error {
         Error::unmet(format!("{}: {error}\n{}", self.kind, self.server.log_tail()))
     }
 
-    pub fn measure(&self, cell: &BenchCase) -> Result<Vec<MeasuredValue>> {
+    pub(crate) fn measure(&self, cell: &BenchCase) -> Result<Vec<MeasuredValue>> {
         match *cell {
             BenchCase::Udp { direction, send_mode, size, sessions } => {
                 let shape = LoadProfile { direction, sending: send_mode, size, train: self.plan.train };

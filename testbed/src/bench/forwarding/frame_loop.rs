@@ -25,10 +25,10 @@ use super::cases::Direction;
 use super::topology::{BenchTopology, SINK, lac_address};
 use program::{XdpLoopCounters, XdpLoopProgram};
 
-pub use frame::{FrameLoopTraffic, LoopSubscriber, TEMPLATE_LEN};
-pub use napi_threads::NapiThreads;
+pub(crate) use frame::{FrameLoopTraffic, LoopSubscriber, TEMPLATE_LEN};
+pub(crate) use napi_threads::NapiThreads;
 #[cfg(test)]
-pub use program::is_compiled_from;
+pub(crate) use program::is_compiled_from;
 
 /// Frames in the loop. An interface queues up to 256, and a packet thread reads 64 per batch.
 const FRAMES: u64 = 192;
@@ -51,7 +51,7 @@ const ATTEMPTS: u32 = 3;
 
 /// Result of a frame loop measurement.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct FrameLoopResult {
+pub(crate) struct FrameLoopResult {
     /// Packets per second. `None` if so many frames were lost that the server was not always busy.
     pub rate: Option<f64>,
     /// The server's CPU time per packet, in nanoseconds.
@@ -68,7 +68,7 @@ pub struct FrameLoopResult {
 }
 
 /// Loops frames through the server with PID `server`, or through plain kernel routing if it is `None`.
-pub fn measure_loop(
+pub(crate) fn measure_loop(
     bed: &BenchTopology,
     threads: &NapiThreads,
     server: Option<u32>,

@@ -8,14 +8,14 @@ use crate::bench::radius::{self, MockRadiusServer};
 
 /// A running l2tpns with its RADIUS server; both end when dropped.
 #[derive(Debug)]
-pub struct L2tpns {
+pub(crate) struct L2tpns {
     server: l2tpns::L2tpns,
     pub radius: MockRadiusServer,
 }
 
 impl L2tpns {
     /// Starts l2tpns on `cores` and waits until it answers LACs.
-    pub fn start(bed: &BenchTopology, cores: &str) -> Result<Self> {
+    pub(super) fn start(bed: &BenchTopology, cores: &str) -> Result<Self> {
         let radius = MockRadiusServer::start_in(&bed.server, FIRST_SUBSCRIBER)?;
         // l2tpns requires a pool, although RADIUS assigns the addresses.
         let server = l2tpns::L2tpns::start(
@@ -27,7 +27,7 @@ impl L2tpns {
         Ok(Self { server, radius })
     }
 
-    pub fn pid(&self) -> u32 {
+    pub(super) fn pid(&self) -> u32 {
         self.server.pid()
     }
 }

@@ -27,7 +27,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Result of a latency measurement.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct LatencyResult {
+pub(crate) struct LatencyResult {
     /// Microseconds.
     pub p50: f64,
     pub p99: f64,
@@ -47,7 +47,7 @@ struct ProbeSockets {
 }
 
 /// Sends probes for `time` from a thread pinned to `core`.
-pub fn measure(
+pub(crate) fn measure(
     bed: &BenchTopology,
     sessions: &EstablishedSessions,
     direction: Direction,

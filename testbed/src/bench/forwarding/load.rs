@@ -22,21 +22,21 @@ const BATCH_OF_BURSTS: usize = 1;
 
 /// A socket and the messages that it sends cyclically.
 #[derive(Debug)]
-pub struct SocketWithMessages {
+pub(crate) struct SocketWithMessages {
     pub socket: UdpSocket,
     pub messages: Vec<Message>,
 }
 
 /// One message for `sendmmsg`: a datagram or a GSO burst.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Message {
+pub(super) struct Message {
     pub octets: Vec<u8>,
     pub to: SocketAddrV4,
 }
 
 /// The traffic of one measurement.
 #[derive(Debug)]
-pub struct UdpLoad {
+pub(crate) struct UdpLoad {
     pub lanes: Vec<SocketWithMessages>,
     /// GSO segment size in bytes. `None` if each message is one datagram.
     pub segment: Option<u16>,
@@ -46,7 +46,7 @@ pub struct UdpLoad {
 
 /// Totals of one generator run.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct SendStats {
+pub(crate) struct SendStats {
     pub datagrams: u64,
     /// Bytes of UDP payload.
     pub payload: u64,
@@ -58,7 +58,7 @@ pub struct SendStats {
 impl UdpLoad {
     /// Sends `rate` datagrams per second in total, with one thread on each core in `cpus`. An infinite rate
     /// sends as fast as possible.
-    pub fn run(&self, cpus: &[usize], rate: f64, time: Duration) -> Result<SendStats> {
+    pub(super) fn run(&self, cpus: &[usize], rate: f64, time: Duration) -> Result<SendStats> {
         let barrier = Barrier::new(cpus.len());
         let share = rate / cpus.len() as f64;
         let results = std::thread::scope(|scope| {
@@ -93,7 +93,7 @@ impl UdpLoad {
     /// Sends `count` single datagrams from this thread, with at most `window` of them in flight, and returns
     /// how many have arrived. The datagrams in flight count as lost when `arrived` has not grown for the time
     /// `stall`.
-    pub fn run_in_window(
+    pub(crate) fn run_in_window(
         &self,
         count: u64,
         window: u64,

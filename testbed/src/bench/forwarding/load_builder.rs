@@ -22,9 +22,9 @@ use super::topology::{BenchTopology, SERVER, SINK};
 use super::udp::LoadWithRxCounter;
 
 /// UDP port of the load on the subscriber side.
-pub const SUBSCRIBER_PORT: u16 = 4000;
+pub(crate) const SUBSCRIBER_PORT: u16 = 4000;
 /// Source port of the downstream load.
-pub const CORE_PORT: u16 = 4000;
+pub(crate) const CORE_PORT: u16 = 4000;
 /// Maximum datagrams per GSO burst, which is the limit of older kernels.
 const MAX_BURST_DATAGRAMS: usize = 64;
 const MAX_BURST_BYTES: usize = 65_000;
@@ -33,7 +33,7 @@ const MIN_PREPARED_DATAGRAMS: usize = 64;
 
 /// Direction, send mode and packet size of a load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LoadProfile {
+pub(crate) struct LoadProfile {
     pub direction: Direction,
     pub sending: SendMode,
     pub size: PacketSize,
@@ -71,7 +71,7 @@ fn load(lanes: Vec<SocketWithMessages>, octets: usize, datagrams: usize) -> UdpL
 }
 
 /// Builds the load for `subscribers`. `overhead` is the server's downstream encapsulation in bytes.
-pub fn through_server<'a>(
+pub(crate) fn through_server<'a>(
     bed: &'a BenchTopology,
     sessions: &EstablishedSessions,
     subscribers: &[Subscriber],
@@ -97,7 +97,7 @@ pub fn through_server<'a>(
 
 /// Builds a load for plain kernel routing without a server, to find the limit of the generator, the veths and
 /// the counter.
-pub fn through_kernel<'a>(
+pub(crate) fn through_kernel<'a>(
     bed: &'a BenchTopology,
     lacs: &[LacSockets],
     shape: LoadProfile,

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use holdfast_lab::node_config::Settings;
 
 use self::generator::Generator;
-pub use self::kernel_comparison::kernel_l2tp;
+pub(crate) use self::kernel_comparison::kernel_l2tp;
 use self::report::{TrafficMixMeasurement, TrafficMixResult};
 use self::traffic::{DOWNLOAD_BYTES, DOWNLOADS_MAX, MIXED_PER_DOWNLOAD, StreamFrames};
 use super::cores::{self, CpuCoreAssignment};
@@ -105,7 +105,7 @@ enum Workload {
 }
 
 /// Measures each server once per round. `baseline` is another `holdfast` program to compare with.
-pub fn isp_mix(
+pub(crate) fn isp_mix(
     program: &Path,
     baseline: Option<&Path>,
     rounds: usize,

@@ -14,12 +14,12 @@ use super::topology::{BenchTopology, CORE};
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
 
 /// Returns the configuration that makes the server under test switch sessions to the next LNS.
-pub fn sections() -> String {
+pub(crate) fn sections() -> String {
     next_lns::sections(ADDRESS)
 }
 
 /// Starts the next LNS on the cores that the server does not use.
-pub fn start(bed: &BenchTopology, program: &Path) -> Result<NodeUnderTest> {
+pub(super) fn start(bed: &BenchTopology, program: &Path) -> Result<NodeUnderTest> {
     bed.core.ip(&format!("addr replace {ADDRESS}/24 dev eth0"))?;
     let settings = Settings {
         // An XDP program on the core's interface would disturb the count of arrivals.
@@ -34,10 +34,10 @@ pub fn start(bed: &BenchTopology, program: &Path) -> Result<NodeUnderTest> {
 
 /// Keeps the next LNS stopped with SIGSTOP until dropped. Its interface still counts packets, and its full
 /// socket drops them cheaply.
-pub struct FreezeGuard<'a>(&'a NodeUnderTest);
+pub(crate) struct FreezeGuard<'a>(&'a NodeUnderTest);
 
 impl<'a> FreezeGuard<'a> {
-    pub fn new(node: &'a NodeUnderTest) -> Result<Self> {
+    pub(super) fn new(node: &'a NodeUnderTest) -> Result<Self> {
         node.daemon.freeze().map_err(Error::unmet)?;
         Ok(Self(node))
     }

@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 const SLOW_PATH: &str = "slow-path";
 /// In this case, member 3 runs a release that does not divide rates.
-pub const MIXED_RELEASES: &str = "mixed-releases";
+pub(crate) const MIXED_RELEASES: &str = "mixed-releases";
 /// The name of each case, the subscriber's policy, and the rate of an aggregate that a second subscriber fills.
 const CASES: [(&str, &str, Option<&str>); 6] = [
     ("shaped", "rate_down = '10M'", None),
@@ -45,7 +45,7 @@ const CASES: [(&str, &str, Option<&str>); 6] = [
 
 /// Result of [`one_rate`].
 #[derive(Debug, Serialize)]
-pub struct OneRateResult {
+pub(crate) struct OneRateResult {
     case: &'static str,
     rows: Vec<PhaseResult>,
 }
@@ -61,7 +61,7 @@ struct PhaseResult {
 }
 
 /// Runs the cases whose name contains `filter`, each on a new cluster. [`MIXED_RELEASES`] runs only with `previous`.
-pub fn one_rate(
+pub(crate) fn one_rate(
     program: &Path,
     previous: Option<&Path>,
     filter: &str,
@@ -191,7 +191,7 @@ impl Run {
 
 impl OneRateResult {
     /// Whether the average of each phase was in its accepted range.
-    pub fn is_as_expected(&self) -> bool {
+    pub(crate) fn is_as_expected(&self) -> bool {
         self.rows.iter().all(|row| row.is_as_expected)
     }
 }

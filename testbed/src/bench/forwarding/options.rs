@@ -34,7 +34,7 @@ const FULL: PhaseDurations =
 
 /// Options of the forwarding benchmarks.
 #[derive(Clone, Debug, clap::Args)]
-pub struct ForwardingOptions {
+pub(crate) struct ForwardingOptions {
     /// Run only eight forwarding cases: 64 and 1400 bytes, TCP and fast path, upstream and downstream
     #[arg(long)]
     pub quick: bool,
@@ -62,7 +62,12 @@ pub struct ForwardingOptions {
 
 impl ForwardingOptions {
     /// Runs the selected cases and prints the results. Also writes them to the file `json`, if given.
-    pub fn run(&self, program: &Path, baseline: Option<&Path>, json: Option<&Path>) -> Result<ExitCode> {
+    pub(crate) fn run(
+        &self,
+        program: &Path,
+        baseline: Option<&Path>,
+        json: Option<&Path>,
+    ) -> Result<ExitCode> {
         if !nix::unistd::Uid::effective().is_root() {
             return Err(Error::unmet(
                 "the data path is measured in network namespaces: run the bench as root",

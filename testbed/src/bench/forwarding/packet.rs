@@ -8,7 +8,7 @@ use holdfast_ppp_client::packet::{PROTOCOL_IPV4, split};
 const IP_HEADER: usize = 20;
 const IPV6_HEADER: usize = 40;
 /// Size of the IPv4 and UDP headers.
-pub const HEADERS: usize = IP_HEADER + 8;
+pub(crate) const HEADERS: usize = IP_HEADER + 8;
 const PROTOCOL_UDP: u8 = 17;
 const DONT_FRAGMENT: u8 = 0x40;
 /// RFC 2661 §3.1: a data message without a Length field, version 2.
@@ -18,13 +18,13 @@ const CONTROL: u8 = 0x80;
 const LENGTH: u8 = 0x40;
 /// The PPP address and control fields, and the protocol number of IPv4.
 const PPP_IPV4: [u8; 4] = [0xff, 0x03, 0x00, 0x21];
-pub const PPP_IPV6: [u8; 2] = [0x00, 0x57];
+pub(crate) const PPP_IPV6: [u8; 2] = [0x00, 0x57];
 /// Size of the L2TP and PPP headers in the generator's data messages. It is the same for L2TPv3 over UDP
 /// without a cookie.
-pub const ENCAPSULATION: usize = 10;
+pub(crate) const ENCAPSULATION: usize = 10;
 
 /// Builds an IPv4 UDP packet of `length` bytes with valid checksums.
-pub fn udp(
+pub(crate) fn udp(
     source: SocketAddrV4,
     destination: SocketAddrV4,
     tos: u8,
@@ -56,7 +56,12 @@ pub fn udp(
 }
 
 /// Builds an IPv6 UDP packet of `length` bytes with a valid checksum.
-pub fn udp6(source: SocketAddrV6, destination: SocketAddrV6, length: usize, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn udp6(
+    source: SocketAddrV6,
+    destination: SocketAddrV6,
+    length: usize,
+    payload: &[u8],
+) -> Vec<u8> {
     let mut packet = vec![0; length.max(IPV6_HEADER + 8 + payload.len())];
     let (ip, datagram) = packet.split_at_mut(IPV6_HEADER);
     let octets = u16::try_from(datagram.len()).expect("a packet of the load is short");
@@ -80,7 +85,7 @@ pub fn udp6(source: SocketAddrV6, destination: SocketAddrV6, length: usize, payl
 }
 
 /// The data message that carries an IPv4 packet of this call to the LNS.
-pub fn data_message(ids: &CallIds, packet: &[u8]) -> Vec<u8> {
+pub(crate) fn data_message(ids: &CallIds, packet: &[u8]) -> Vec<u8> {
     let mut message = Vec::with_capacity(ENCAPSULATION + packet.len());
     message.extend_from_slice(&data_header(ids));
     message.extend_from_slice(packet);
@@ -88,7 +93,7 @@ pub fn data_message(ids: &CallIds, packet: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the L2TP and PPP headers for [`data_message`].
-pub fn data_header(ids: &CallIds) -> [u8; ENCAPSULATION] {
+pub(crate) fn data_header(ids: &CallIds) -> [u8; ENCAPSULATION] {
     if ids.is_v3 {
         let ([a, b], [c, d]) = (ids.peer_tunnel.to_be_bytes(), ids.peer_session.to_be_bytes());
         return [0, 3, 0, 0, a, b, c, d, PPP_IPV4[2], PPP_IPV4[3]];
@@ -102,7 +107,7 @@ pub fn data_header(ids: &CallIds) -> [u8; ENCAPSULATION] {
 }
 
 /// The IPv4 packet in a data message without sequence numbers and padding (RFC 2661 §3.1).
-pub fn inner_packet(message: &[u8]) -> Option<&[u8]> {
+pub(crate) fn inner_packet(message: &[u8]) -> Option<&[u8]> {
     let header = match message.first()? & (CONTROL | LENGTH) {
         0 => 6,
         LENGTH => 8,
@@ -113,7 +118,7 @@ pub fn inner_packet(message: &[u8]) -> Option<&[u8]> {
 }
 
 /// Returns the address `first + number`.
-pub fn address(first: Ipv4Addr, number: u32) -> Ipv4Addr {
+pub(crate) fn address(first: Ipv4Addr, number: u32) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(first) + number)
 }
 
@@ -124,19 +129,19 @@ fn udp_sum(packet: &[u8]) -> u16 {
 }
 
 /// Returns the pseudo-header sum for an IPv4 header with `length` bytes of payload.
-pub fn pseudo_sum(ip: &[u8], length: u16) -> u16 {
+pub(crate) fn pseudo_sum(ip: &[u8], length: u16) -> u16 {
     sum(u32::from(ip[9]) + u32::from(length), &ip[12..20])
 }
 
 /// Whether the TCP checksum of an IPv4 packet without IP options is valid.
-pub fn tcp_checksum_is_valid(packet: &[u8]) -> bool {
+pub(crate) fn tcp_checksum_is_valid(packet: &[u8]) -> bool {
     let length = u16::try_from(packet.len() - IP_HEADER).expect("the length fits in u16");
     let pseudo = pseudo_sum(&packet[..IP_HEADER], length);
     sum(u32::from(pseudo), &packet[IP_HEADER..]) == 0xffff
 }
 
 /// RFC 1071's sum, not complemented.
-pub fn sum(start: u32, data: &[u8]) -> u16 {
+pub(crate) fn sum(start: u32, data: &[u8]) -> u16 {
     let words = data
         .chunks(2)
         .map(|pair| u32::from(u16::from_be_bytes([pair[0], pair.get(1).copied().unwrap_or(0)])));

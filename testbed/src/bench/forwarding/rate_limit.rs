@@ -17,7 +17,7 @@ const BITS_PER_BYTE: f64 = 8.0;
 
 /// The measured throughput and CPU use.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct MeasuredThroughput {
+pub(crate) struct MeasuredThroughput {
     /// Throughput of all sessions at the IP layer.
     pub bits_per_second: f64,
     /// CPU use of the server's process, in percent of one core.
@@ -25,7 +25,7 @@ pub struct MeasuredThroughput {
 }
 
 /// Overloads sessions whose rate limits add up to `allowed` bit/s, with packets of `octets` bytes.
-pub fn measure(
+pub(crate) fn measure(
     path: &LoadWithRxCounter<'_>,
     octets: usize,
     allowed: f64,

@@ -5,7 +5,7 @@
 //! the tolerance with any server.
 
 /// Fraction of the packets that may be lost.
-pub const TOLERANCE: f64 = 0.001;
+pub(crate) const TOLERANCE: f64 = 0.001;
 /// The search ends when the interval is at most this fraction of its upper bound.
 const PRECISION: f64 = 0.02;
 /// Factor by which the rate grows until the first step fails.
@@ -19,7 +19,7 @@ const FLOOR: f64 = 1000.0;
 
 /// Result of one search step.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct SearchStepResult {
+pub(crate) struct SearchStepResult {
     /// Packets per second that the generator actually sent.
     pub offered: f64,
     /// Fraction of the packets that were lost.
@@ -27,7 +27,7 @@ pub struct SearchStepResult {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct SearchResult {
+pub(crate) struct SearchResult {
     /// Packets per second. 0 if even the lowest rate lost too many packets.
     pub rate: f64,
     /// The generator could not offer more.
@@ -36,7 +36,7 @@ pub struct SearchResult {
 
 /// State of a rate search.
 #[derive(Clone, Debug)]
-pub struct RateSearch {
+pub(crate) struct RateSearch {
     good: f64,
     bad: Option<f64>,
     next: f64,
@@ -48,7 +48,7 @@ pub struct RateSearch {
 
 impl RateSearch {
     /// Begins near `hint`.
-    pub fn new(hint: f64) -> Self {
+    pub(super) fn new(hint: f64) -> Self {
         Self {
             good: 0.0,
             bad: None,
@@ -60,7 +60,7 @@ impl RateSearch {
     }
 
     /// The next rate to try; `None` at the end.
-    pub fn poll_rate(&self) -> Option<f64> {
+    pub(crate) fn poll_rate(&self) -> Option<f64> {
         let over = match self.bad {
             _ if self.generator_bound => true,
             Some(bad) => bad - self.good <= PRECISION * bad || bad <= FLOOR,
@@ -69,7 +69,7 @@ impl RateSearch {
         (!over).then_some(self.next)
     }
 
-    pub fn handle_step(&mut self, step: SearchStepResult) {
+    pub(crate) fn handle_step(&mut self, step: SearchStepResult) {
         if step.loss <= TOLERANCE {
             self.repeated = false;
             self.good = self.good.max(step.offered);
@@ -95,7 +95,7 @@ impl RateSearch {
         };
     }
 
-    pub fn found(&self) -> SearchResult {
+    pub(super) fn found(&self) -> SearchResult {
         SearchResult { rate: self.good, generator_bound: self.generator_bound }
     }
 }

@@ -6,23 +6,23 @@ use serde::{Deserialize, Serialize};
 use super::server::ServerKind;
 
 /// Version of the file that `--json` writes.
-pub const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 1;
 
 /// Unit of the CPU time per packet on the server's core.
-pub const COST: &str = "ns/packet of the core";
+pub(crate) const COST: &str = "ns/packet of the core";
 
 // Like `COST`, these values of `unit` and `against` are part of the JSON format.
 // `table::label` has their printed form.
-pub const RATE_EXCESS: &str = "% above the rate";
-pub const MEMORY: &str = "octets";
-pub const SESSION_MEMORY: &str = "octets/session";
-pub const WITHOUT_RATES: &str = "itself without rates";
-pub const WITHOUT_RULES: &str = "itself without rates and filters";
-pub const WITHOUT_SWITCHING: &str = "serving the sessions itself";
+pub(crate) const RATE_EXCESS: &str = "% above the rate";
+pub(crate) const MEMORY: &str = "octets";
+pub(crate) const SESSION_MEMORY: &str = "octets/session";
+pub(crate) const WITHOUT_RATES: &str = "itself without rates";
+pub(crate) const WITHOUT_RULES: &str = "itself without rates and filters";
+pub(crate) const WITHOUT_SWITCHING: &str = "serving the sessions itself";
 
 /// Name and unit of a measured value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Metric {
+pub(crate) struct Metric {
     /// Appended to the case's name. Empty for the case's main result.
     pub name: &'static str,
     pub unit: &'static str,
@@ -32,14 +32,14 @@ pub struct Metric {
 /// Whether higher or lower values are better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum BetterDirection {
+pub(crate) enum BetterDirection {
     Higher,
     Lower,
 }
 
 /// One measured value.
 #[derive(Clone, Debug, PartialEq)]
-pub struct MeasuredValue {
+pub(crate) struct MeasuredValue {
     pub metric: Metric,
     /// NaN if the measurement gave no result.
     pub value: f64,
@@ -49,7 +49,7 @@ pub struct MeasuredValue {
 
 /// Minimum, median and maximum of some values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct MinMedianMax {
+pub(crate) struct MinMedianMax {
     pub minimum: f64,
     pub median: f64,
     pub maximum: f64,
@@ -57,7 +57,7 @@ pub struct MinMedianMax {
 
 impl MinMedianMax {
     /// Returns `None` if `values` is empty.
-    pub fn of(values: &[f64]) -> Option<Self> {
+    pub(crate) fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
         let middle = sorted.len() / 2;
@@ -72,7 +72,7 @@ impl MinMedianMax {
 
 /// One server's values in a row.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ServerMeasurements {
+pub(crate) struct ServerMeasurements {
     pub server: ServerKind,
     /// One value per round. `None` if the round gave no result; a note explains why.
     pub values: Vec<Option<f64>>,
@@ -84,7 +84,7 @@ pub struct ServerMeasurements {
 
 /// One line of the table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ResultRow {
+pub(crate) struct ResultRow {
     pub cell: String,
     pub unit: String,
     pub better: BetterDirection,
@@ -95,20 +95,20 @@ pub struct ResultRow {
 }
 
 impl ResultRow {
-    pub fn of(&self, server: ServerKind) -> Option<&ServerMeasurements> {
+    pub(crate) fn of(&self, server: ServerKind) -> Option<&ServerMeasurements> {
         self.servers.iter().find(|values| values.server == server)
     }
 }
 
 /// The rows collected so far.
 #[derive(Clone, Debug, Default)]
-pub struct Results {
+pub(crate) struct Results {
     rows: Vec<ResultRow>,
 }
 
 impl Results {
     /// Adds a server's readings for one case.
-    pub fn add(&mut self, cell: &str, server: ServerKind, readings: Vec<MeasuredValue>) {
+    pub(crate) fn add(&mut self, cell: &str, server: ServerKind, readings: Vec<MeasuredValue>) {
         for reading in readings {
             let name = match reading.metric.name {
                 "" => cell.to_owned(),
@@ -136,7 +136,7 @@ impl Results {
         }
     }
 
-    pub fn rows(&self) -> &[ResultRow] {
+    pub(crate) fn rows(&self) -> &[ResultRow] {
         &self.rows
     }
 
@@ -174,7 +174,7 @@ fn ratio(
 
 /// The file that `--json` writes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct JsonReport {
+pub(crate) struct JsonReport {
     pub format: u32,
     /// Seconds since 1970.
     pub time: u64,
@@ -189,7 +189,7 @@ pub struct JsonReport {
 
 /// The ratio of a Holdfast result to a reference, in addition to the row's own ratio to l2tpns.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Comparison {
+pub(crate) struct Comparison {
     pub cell: String,
     /// Description of the reference.
     pub against: String,
@@ -198,7 +198,7 @@ pub struct Comparison {
 
 /// Computes the comparisons: TCP against a minimal TUN forwarder ("bare"), several packet threads (shards)
 /// against one, the cost of rate limits and tunnel switching, and the XDP fast path.
-pub fn comparisons(all: &[ResultRow]) -> Vec<Comparison> {
+pub(crate) fn comparisons(all: &[ResultRow]) -> Vec<Comparison> {
     // Secondary metrics have a space in their row name.
     let rows: Vec<&ResultRow> = all.iter().filter(|row| !row.cell.contains(' ')).collect();
     let against_bare = rows.iter().filter_map(|row| {
@@ -269,7 +269,7 @@ fn fast_path_comparisons(rows: &[ResultRow]) -> Vec<Comparison> {
 
 /// The machine that ran the benchmark.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct MachineInfo {
+pub(crate) struct MachineInfo {
     pub processor: String,
     pub cores: usize,
     pub kernel: String,

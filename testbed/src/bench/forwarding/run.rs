@@ -25,13 +25,13 @@ const STRAY_BYTES: u64 = 200;
 /// The first attempt may be disturbed by neighbour resolution.
 const ATTEMPTS: u32 = 4;
 /// Pool setting that gives the sessions IPv6.
-pub const LINK_PREFIXES: &str = "link_prefixes = [\"2001:db8:100::/48\"]\n";
+pub(crate) const LINK_PREFIXES: &str = "link_prefixes = [\"2001:db8:100::/48\"]\n";
 /// Filter rules per session in the cases with filters.
 const RULES: u8 = 8;
 
 /// Parameters of a benchmark run.
 #[derive(Clone, Debug)]
-pub struct BenchRunParams {
+pub(crate) struct BenchRunParams {
     pub program: PathBuf,
     /// Another `holdfast` binary for the setup cases.
     pub baseline: Option<PathBuf>,
@@ -51,7 +51,7 @@ pub struct BenchRunParams {
 }
 
 /// Runs all cases of the plan and prints each result immediately.
-pub fn run(plan: &BenchRunParams) -> Result<(Results, Vec<String>)> {
+pub(super) fn run(plan: &BenchRunParams) -> Result<(Results, Vec<String>)> {
     let all = cores::allowed()?;
     let mut results = Results::default();
     let mut settings = Vec::new();

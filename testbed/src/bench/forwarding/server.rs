@@ -14,14 +14,14 @@ use super::topology::{BenchTopology, POOL, SERVER};
 
 /// Returns configuration that limits the test user to `rate` Mbit/s. It must directly follow the `[[user]]`
 /// section.
-pub fn policy(rate: u32) -> String {
+pub(super) fn policy(rate: u32) -> String {
     format!(
         "policy = \"shaped\"\n\n[[policy]]\nname = \"shaped\"\nrate_up = \"{rate}M\"\nrate_down = \"{rate}M\"\n"
     )
 }
 
 /// Like [`policy`], plus `count` filter rules that do not match the load.
-pub fn rules(rate: u32, count: u8) -> String {
+pub(crate) fn rules(rate: u32, count: u8) -> String {
     let rules = (0..count).map(|number| format!("\"deny both ip from any to 10.0.{number}.0/24\""));
     let rules = rules.collect::<Vec<_>>().join(", ");
     let policy = policy(rate);
@@ -35,7 +35,7 @@ const SLOW_PATH: &str = "fast_path = []\n";
 /// The server or Holdfast configuration under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub enum ServerKind {
+pub(crate) enum ServerKind {
     Holdfast,
     L2tpns,
     /// The `--baseline` binary.
@@ -67,7 +67,7 @@ pub enum ServerKind {
 }
 
 impl ServerKind {
-    pub fn is_v3(self) -> bool {
+    pub(crate) fn is_v3(self) -> bool {
         matches!(self, Self::V3 | Self::FastV3)
     }
 }
@@ -92,7 +92,7 @@ impl fmt::Display for ServerKind {
 
 /// A running server. Dropping it stops the server.
 #[derive(Debug)]
-pub enum Server {
+pub(crate) enum Server {
     Holdfast(NodeUnderTest),
     L2tpns(L2tpns),
 }
@@ -100,7 +100,7 @@ pub enum Server {
 impl Server {
     /// Starts an LNS and waits until it answers LACs. `settings` apply only to Holdfast; l2tpns has one
     /// thread.
-    pub fn start(
+    pub(super) fn start(
         kind: ServerKind,
         bed: &BenchTopology,
         cores: &CpuCoreAssignment,
@@ -130,7 +130,7 @@ impl Server {
         }
     }
 
-    pub fn pid(&self) -> u32 {
+    pub(super) fn pid(&self) -> u32 {
         match self {
             Self::Holdfast(node) => node.daemon.pid().unwrap_or_default(),
             Self::L2tpns(server) => server.pid(),
@@ -138,7 +138,7 @@ impl Server {
     }
 
     /// Returns the server's last log lines, for error messages.
-    pub fn log_tail(&self) -> String {
+    pub(crate) fn log_tail(&self) -> String {
         match self {
             Self::Holdfast(node) => node.daemon.tail(),
             Self::L2tpns(_) => String::new(),

@@ -27,7 +27,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number and type of LACs, tunnels and sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SessionLayout {
+pub(crate) struct SessionLayout {
     pub lacs: u16,
     pub tunnels: u32,
     pub sessions: u32,
@@ -39,14 +39,14 @@ pub struct SessionLayout {
 
 /// One session that is up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Subscriber {
+pub(crate) struct Subscriber {
     pub ids: CallIds,
     pub address: Ipv4Addr,
 }
 
 /// The established sessions and the simulator that keeps them alive.
 #[derive(Debug)]
-pub struct EstablishedSessions {
+pub(crate) struct EstablishedSessions {
     pub simulator: Simulator,
     /// One entry per LAC.
     pub sockets: Vec<LacSockets>,
@@ -57,12 +57,12 @@ pub struct EstablishedSessions {
 
 impl EstablishedSessions {
     /// Starts a simulator in the LAC namespace, without dialling.
-    pub fn prepare(bed: &BenchTopology, layout: SessionLayout) -> Result<Self> {
+    pub(crate) fn prepare(bed: &BenchTopology, layout: SessionLayout) -> Result<Self> {
         Self::prepare_as(bed, layout, USER)
     }
 
     /// Like [`Self::prepare`], with a user name in which `%` is replaced by the subscriber's number.
-    pub fn prepare_as(bed: &BenchTopology, layout: SessionLayout, user: &str) -> Result<Self> {
+    pub(crate) fn prepare_as(bed: &BenchTopology, layout: SessionLayout, user: &str) -> Result<Self> {
         let bound = bed.lac.enter(|| {
             (0..layout.lacs)
                 .map(|lac| LacSockets::bind(lac_address(lac).into()))
@@ -95,12 +95,12 @@ impl EstablishedSessions {
 
     /// Opens the tunnels one at a time. While a tunnel is being set up, l2tpns treats another SCCRQ from the
     /// same address and port as a retransmission.
-    pub fn open_tunnels(&mut self) -> Result<()> {
+    pub(crate) fn open_tunnels(&mut self) -> Result<()> {
         self.call(self.tunnels, 1)
     }
 
     /// Dials until `sessions` sessions are up, and fetches their IDs and addresses.
-    pub fn dial(&mut self, sessions: u32) -> Result<()> {
+    pub(crate) fn dial(&mut self, sessions: u32) -> Result<()> {
         self.call(sessions, CONCURRENCY)?;
         self.fetch_subscribers()
     }
@@ -142,7 +142,7 @@ impl EstablishedSessions {
     }
 
     /// Checks that the server forwards in both directions, by pinging the core host from the sessions.
-    pub fn expect_forwarding(&mut self) -> Result<()> {
+    pub(crate) fn expect_forwarding(&mut self) -> Result<()> {
         let ping = |interval_ms| Command::Ping {
             interval_ms,
             host: Some(CORE),
@@ -161,13 +161,13 @@ impl EstablishedSessions {
     }
 
     /// Sessions that were lost under the load.
-    pub fn lost(&mut self) -> Result<u64> {
+    pub(crate) fn lost(&mut self) -> Result<u64> {
         let report = self.simulator.report().map_err(Error::unmet)?;
         Ok(report.sessions_lost)
     }
 
     /// The first `count` subscribers whose call goes through one of the first `lacs` LACs.
-    pub fn first_subscribers(&self, lacs: u16, count: usize) -> Vec<Subscriber> {
+    pub(crate) fn first_subscribers(&self, lacs: u16, count: usize) -> Vec<Subscriber> {
         let subscribers = self.subscribers.iter();
         let of_lacs = subscribers.filter(|subscriber| subscriber.ids.lac < lacs);
         of_lacs.take(count).copied().collect()

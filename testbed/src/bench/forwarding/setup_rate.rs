@@ -26,7 +26,7 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Measures a setup rate case. Returns `None` for any other case.
-pub fn setup(
+pub(super) fn setup(
     plan: &BenchRunParams,
     bed: &BenchTopology,
     cores: &CpuCoreAssignment,

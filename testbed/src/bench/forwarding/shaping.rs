@@ -81,12 +81,12 @@ struct CaseResult {
 
 /// Result of [`shaping`].
 #[derive(Debug, Serialize)]
-pub struct ShapingResult {
+pub(crate) struct ShapingResult {
     rows: Vec<CaseResult>,
 }
 
 /// Measures the cases whose name contains one of the comma-separated patterns.
-pub fn shaping(program: &Path, patterns: &str) -> Result<ShapingResult> {
+pub(crate) fn shaping(program: &Path, patterns: &str) -> Result<ShapingResult> {
     let is_wanted =
         |case: &ShapingCase| patterns.split(',').any(|pattern| case.to_string().contains(pattern));
     let cases = Vec::from_iter(cases().into_iter().filter(is_wanted));

@@ -14,7 +14,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{Domain, SockFilter, Socket, Type};
 
 /// TOS value that marks latency probes. The load has TOS 0.
-pub const PROBE_TOS: u8 = 0x20;
+pub(crate) const PROBE_TOS: u8 = 0x20;
 /// Socket buffer size in bytes. Root may exceed the kernel's limit.
 const BUFFER: usize = 16 << 20;
 
@@ -90,7 +90,7 @@ const PROGRAM: [sock_filter; 21] = [
 
 /// One LAC's sockets, all bound to the same address and port.
 #[derive(Debug)]
-pub struct LacSockets {
+pub(crate) struct LacSockets {
     pub simulator: UdpSocket,
     /// Has UDP GRO on. Drops all packets until [`Self::receive_load`] is called.
     pub load: UdpSocket,
@@ -99,7 +99,7 @@ pub struct LacSockets {
 
 impl LacSockets {
     /// Binds the sockets in the network namespace of the calling thread.
-    pub fn bind(address: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn bind(address: SocketAddr) -> io::Result<Self> {
         wait_until_free(address)?;
         // The bind order determines the indexes in the group.
         let simulator = bind(address)?;
@@ -114,13 +114,13 @@ impl LacSockets {
     }
 
     /// Attaches a socket filter that drops the load in the kernel.
-    pub fn drop_load(&self) -> io::Result<()> {
+    pub(crate) fn drop_load(&self) -> io::Result<()> {
         let nothing = SockFilter::new(code::RETURN, 0, 0, 0);
         socket2::SockRef::from(&self.load).attach_filter(&[nothing])
     }
 
     /// Removes the socket filter, so that the load can be received.
-    pub fn receive_load(&self) -> io::Result<()> {
+    pub(crate) fn receive_load(&self) -> io::Result<()> {
         socket2::SockRef::from(&self.load).detach_filter()
     }
 }

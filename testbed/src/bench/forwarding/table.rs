@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::results::{self, Comparison, MinMedianMax, ResultRow};
 
 /// The printed form of a row's `unit` or a comparison's `against`.
-pub fn label(code: &str) -> &str {
+pub(crate) fn label(code: &str) -> &str {
     match code {
         results::COST => "ns of CPU time per packet",
         results::RATE_EXCESS => "% above the rate limit",
@@ -19,7 +19,7 @@ pub fn label(code: &str) -> &str {
 }
 
 /// Formats one line per row: each server's median, and the median and range of the ratio.
-pub fn render(rows: &[ResultRow]) -> String {
+pub(crate) fn render(rows: &[ResultRow]) -> String {
     let width = rows.iter().map(|row| row.cell.len()).max().unwrap_or(0);
     let mut text = String::new();
     for row in rows {
@@ -42,7 +42,7 @@ pub fn render(rows: &[ResultRow]) -> String {
 }
 
 /// Formats one line per comparison.
-pub fn render_comparisons(comparisons: &[Comparison]) -> String {
+pub(crate) fn render_comparisons(comparisons: &[Comparison]) -> String {
     let line = |comparison: &Comparison| {
         let MinMedianMax { minimum, median, maximum } = comparison.ratio;
         format!(
@@ -55,7 +55,7 @@ pub fn render_comparisons(comparisons: &[Comparison]) -> String {
 }
 
 /// Formats a number with about three significant digits and an SI prefix.
-pub fn format_si(value: f64) -> String {
+pub(crate) fn format_si(value: f64) -> String {
     let (scaled, prefix) = match value {
         value if value >= 1e9 => (value / 1e9, "G"),
         value if value >= 1e6 => (value / 1e6, "M"),

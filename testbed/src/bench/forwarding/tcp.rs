@@ -34,7 +34,7 @@ const LISTEN: Duration = Duration::from_millis(300);
 
 /// Result of one transfer.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct TransferResult {
+pub(crate) struct TransferResult {
     /// Throughput at the receiver.
     pub bits_per_second: f64,
     /// Utilization of the server's cores in percent. `others_busy` covers the remaining cores.
@@ -44,7 +44,7 @@ pub struct TransferResult {
 
 /// A subscriber whose traffic comes from the kernel's TCP stack.
 #[derive(Debug)]
-pub struct TcpSubscriber<'a> {
+pub(crate) struct TcpSubscriber<'a> {
     bed: &'a BenchTopology,
     cores: &'a CpuCoreAssignment,
     address: Ipv4Addr,
@@ -53,7 +53,7 @@ pub struct TcpSubscriber<'a> {
 
 impl<'a> TcpSubscriber<'a> {
     /// Connects the subscriber's session to a TUN device.
-    pub fn start(
+    pub(super) fn start(
         bed: &'a BenchTopology,
         cores: &'a CpuCoreAssignment,
         lac: &LacSockets,
@@ -108,7 +108,7 @@ impl<'a> TcpSubscriber<'a> {
     }
 
     /// Stops the forwarder and restores the settings for the UDP cases.
-    pub fn stop(self, lac: &LacSockets) -> Result<()> {
+    pub(crate) fn stop(self, lac: &LacSockets) -> Result<()> {
         drop(self.forwarder);
         lac.drop_load().map_err(|source| Error::io("a LAC's socket", source))?;
         self.bed.set_peer_gro(false)
@@ -117,31 +117,31 @@ impl<'a> TcpSubscriber<'a> {
 
 /// The relevant fields of iperf3's JSON report.
 #[derive(Debug, Deserialize)]
-pub struct IperfReport {
+pub(crate) struct IperfReport {
     pub end: IperfEndSection,
 }
 
 #[derive(Debug, Deserialize)]
-pub struct IperfEndSection {
+pub(crate) struct IperfEndSection {
     pub sum_sent: IperfTotals,
     pub sum_received: IperfTotals,
 }
 
 #[derive(Debug, Deserialize)]
-pub struct IperfTotals {
+pub(crate) struct IperfTotals {
     pub bits_per_second: f64,
     #[serde(default)]
     pub retransmits: u64,
 }
 
 impl IperfReport {
-    pub fn parse(text: &str) -> Result<Self> {
+    pub(super) fn parse(text: &str) -> Result<Self> {
         serde_json::from_str(text).map_err(|error| Error::unmet(format!("iperf3: {error}: {text}")))
     }
 }
 
 /// Measures one transfer through the running server.
-pub fn through_server(
+pub(crate) fn through_server(
     bed: &BenchTopology,
     cores: &CpuCoreAssignment,
     sessions: &EstablishedSessions,
@@ -159,7 +159,7 @@ pub fn through_server(
 
 /// Measures one transfer with the bare forwarder instead of a server. Both its threads run on the server's
 /// first core.
-pub fn through_bare_forwarder(
+pub(crate) fn through_bare_forwarder(
     bed: &BenchTopology,
     cores: &CpuCoreAssignment,
     direction: Direction,

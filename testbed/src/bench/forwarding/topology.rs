@@ -21,26 +21,26 @@ use holdfast_lab::topology::Veth;
 use super::counter::InterfaceCounterReader;
 
 /// The server's address for LACs.
-pub const SERVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 72, 0, 1), 1701);
+pub(crate) const SERVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 72, 0, 1), 1701);
 /// The first LAC's address. The other LACs have the following addresses.
 const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 72, 0, 2);
 /// Maximum number of LACs.
-pub const LACS: u16 = 10;
+pub(crate) const LACS: u16 = 10;
 /// The host in the core.
-pub const CORE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
+pub(crate) const CORE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
 /// Destination of the upstream load.
-pub const SINK: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(198, 51, 100, 1), 4000);
+pub(crate) const SINK: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(198, 51, 100, 1), 4000);
 /// The core host's address for latency probes. [`CORE`] is unsuitable: it is in a directly connected subnet,
 /// which the server protects, so packets to it do not take the fast path.
-pub const PROBE_TARGET: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 2);
+pub(crate) const PROBE_TARGET: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 2);
 /// IPv6 addresses of the core host, the load's destination and the server.
-pub const CORE6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xc0, 0, 0, 0, 0, 2);
-pub const SINK6: Ipv6Addr = Ipv6Addr::new(0x3fff, 1, 0, 0, 0, 0, 0, 1);
+pub(crate) const CORE6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xc0, 0, 0, 0, 0, 2);
+pub(crate) const SINK6: Ipv6Addr = Ipv6Addr::new(0x3fff, 1, 0, 0, 0, 0, 0, 1);
 const SERVER6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xc0, 0, 0, 0, 0, 1);
 /// The first subscriber's address with a server that takes addresses from RADIUS.
-pub const FIRST_SUBSCRIBER: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 2);
+pub(crate) const FIRST_SUBSCRIBER: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 2);
 /// All subscribers' addresses.
-pub const POOL: &str = "100.64.0.0/10";
+pub(crate) const POOL: &str = "100.64.0.0/10";
 
 /// Large enough for a full-size packet plus the L2TP headers, without outer fragmentation.
 const ACCESS_MTU: u16 = 1600;
@@ -56,7 +56,7 @@ const SERVER_OFFLOADS: &str = "gro on rx-udp-gro-forwarding on";
 
 /// The LAC, server and core namespaces of a benchmark.
 #[derive(Debug)]
-pub struct BenchTopology {
+pub(crate) struct BenchTopology {
     pub lac: Namespace,
     pub server: Namespace,
     pub core: Namespace,
@@ -69,7 +69,7 @@ pub struct BenchTopology {
 
 impl BenchTopology {
     /// Creates the namespaces, with `queues` receive and transmit queues per interface. Starts no process.
-    pub fn build(queues: u8) -> Result<Self> {
+    pub(crate) fn build(queues: u8) -> Result<Self> {
         let both =
             format!("mtu {ACCESS_MTU} txqueuelen {TX_QUEUE_LEN} numrxqueues {queues} numtxqueues {queues}");
         let buffers = raise_buffers()?;
@@ -103,7 +103,7 @@ impl BenchTopology {
 
     /// Sets GRO on the LAC and core interfaces. It is off while packets are counted, so that these hosts use
     /// little of the server's CPU core, and on for TCP, as on real hosts.
-    pub fn set_peer_gro(&self, on: bool) -> Result<()> {
+    pub(crate) fn set_peer_gro(&self, on: bool) -> Result<()> {
         for namespace in [&self.lac, &self.core] {
             namespace.offload("eth0", if on { "gro on" } else { "gro off" })?;
         }
@@ -112,13 +112,13 @@ impl BenchTopology {
 
     /// Selects whether UDP GSO bursts cross the veths whole (`uncut`) or are segmented by the sender's
     /// kernel.
-    pub fn set_sender_segmentation(&self, uncut: bool) -> Result<()> {
+    pub(crate) fn set_sender_segmentation(&self, uncut: bool) -> Result<()> {
         let feature = if uncut { "tx-udp-segmentation on" } else { "tx-udp-segmentation off" };
         [&self.lac, &self.core].into_iter().try_for_each(|namespace| namespace.offload("eth0", feature))
     }
 
     /// Enables IPv6 routing from the server's namespace to the core. The core host itself has no IPv6.
-    pub fn enable_ipv6(&self) -> Result<()> {
+    pub(crate) fn enable_ipv6(&self) -> Result<()> {
         self.server.sysctl("ipv6/conf/all/disable_ipv6", 0)?;
         self.server.sysctl("ipv6/conf/all/forwarding", 1)?;
         let core = hardware_address(&self.core, "eth0")?;
@@ -133,7 +133,7 @@ impl BenchTopology {
     }
 
     /// Describes the settings that affect the results, one per line.
-    pub fn settings(&self) -> Vec<String> {
+    pub(crate) fn settings(&self) -> Vec<String> {
         vec![
             format!(
                 "both LNS interfaces: ethtool -K {SERVER_OFFLOADS} (as on a physical NIC), txqueuelen {TX_QUEUE_LEN}"
@@ -147,12 +147,12 @@ impl BenchTopology {
 }
 
 /// Address and port of a LAC.
-pub fn lac_address(number: u16) -> SocketAddrV4 {
+pub(crate) fn lac_address(number: u16) -> SocketAddrV4 {
     SocketAddrV4::new(super::packet::address(FIRST_LAC, u32::from(number)), SERVER.port())
 }
 
 /// The Ethernet address of an interface.
-pub fn hardware_address(namespace: &Namespace, interface: &str) -> Result<String> {
+pub(crate) fn hardware_address(namespace: &Namespace, interface: &str) -> Result<String> {
     let path = format!("/sys/class/net/{interface}/address");
     run(namespace.command("cat").arg(path)).map(|text| text.trim().to_owned())
 }

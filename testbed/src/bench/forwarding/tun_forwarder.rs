@@ -27,7 +27,7 @@ use super::packet::{ENCAPSULATION, inner_packet};
 /// Buffer size for a super-packet or a received burst.
 const SUPER_PACKET: usize = 65_535;
 /// MTU for inner packets, small enough that outer packets are never fragmented.
-pub const MTU: u16 = 1400;
+pub(crate) const MTU: u16 = 1400;
 /// Maximum segments per burst, which is the limit of older kernels.
 const SEGMENTS: usize = 64;
 /// Maximum bytes per burst, so that it fits in a UDP datagram.
@@ -37,7 +37,7 @@ const POLL_TIMEOUT_MS: u16 = 100;
 
 /// The L2TP side of a [`TunForwarder`].
 #[derive(Debug)]
-pub struct TunnelEndpoint {
+pub(crate) struct TunnelEndpoint {
     /// Must be in the same namespace as the TUN device.
     pub socket: UdpSocket,
     pub peer: SocketAddrV4,
@@ -47,14 +47,19 @@ pub struct TunnelEndpoint {
 
 /// A running forwarder. Dropping it stops its threads and removes the TUN device.
 #[derive(Debug)]
-pub struct TunForwarder {
+pub(crate) struct TunForwarder {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<io::Result<()>>>,
 }
 
 impl TunForwarder {
     /// Creates the TUN device `name` and starts one thread per direction, on the cores in `cpus`.
-    pub fn start(namespace: &Namespace, name: &str, ends: TunnelEndpoint, cpus: [usize; 2]) -> Result<Self> {
+    pub(super) fn start(
+        namespace: &Namespace,
+        name: &str,
+        ends: TunnelEndpoint,
+        cpus: [usize; 2],
+    ) -> Result<Self> {
         let io = |source| Error::io("the pump", source);
         let device = namespace.enter(|| {
             DeviceBuilder::new()
@@ -82,7 +87,7 @@ impl TunForwarder {
     }
 
     /// Returns the error of a thread that has failed.
-    pub fn check(&mut self) -> Result<()> {
+    pub(super) fn check(&mut self) -> Result<()> {
         let Some(position) = self.threads.iter().position(JoinHandle::is_finished) else {
             return Ok(());
         };

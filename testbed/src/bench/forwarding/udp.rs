@@ -18,7 +18,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Durations of the measurement phases.
 #[derive(Clone, Copy, Debug)]
-pub struct PhaseDurations {
+pub(crate) struct PhaseDurations {
     pub step: Duration,
     /// Duration of the final run at the rate found, which measures the CPU time per packet.
     pub steady: Duration,
@@ -26,7 +26,7 @@ pub struct PhaseDurations {
 
 /// A load in one direction, and the counter at its destination.
 #[derive(Debug)]
-pub struct LoadWithRxCounter<'a> {
+pub(crate) struct LoadWithRxCounter<'a> {
     pub load: UdpLoad,
     pub arrivals: &'a InterfaceCounterReader,
     /// Bytes by which a datagram's UDP payload grows in transit. Negative for decapsulation.
@@ -37,7 +37,7 @@ pub struct LoadWithRxCounter<'a> {
 
 /// Result of a UDP case.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct UdpResult {
+pub(crate) struct UdpResult {
     pub found: SearchResult,
     /// The server's user CPU time per packet at the rate found. `system_ns` is its kernel time, and
     /// `machine_ns` covers the whole machine except the generator's busy-waiting.
@@ -48,7 +48,7 @@ pub struct UdpResult {
 
 impl LoadWithRxCounter<'_> {
     /// Sends the load at one rate. Returns the send totals and the loss.
-    pub fn step(&self, rate: f64, time: Duration) -> Result<(SendStats, SearchStepResult)> {
+    pub(super) fn step(&self, rate: f64, time: Duration) -> Result<(SendStats, SearchStepResult)> {
         let before = self.arrivals.read()?;
         let sent = self.load.run(self.cpus, rate, time)?;
         std::thread::sleep(GRACE);
@@ -76,7 +76,7 @@ impl LoadWithRxCounter<'_> {
     }
 
     /// Searches for the highest rate with tolerable loss.
-    pub fn search(&self, times: PhaseDurations) -> Result<SearchResult> {
+    pub(crate) fn search(&self, times: PhaseDurations) -> Result<SearchResult> {
         // The first step resolves neighbours and warms caches. The throughput under overload gives the search
         // its starting point.
         self.step(1000.0, times.step / 4)?;
@@ -90,7 +90,7 @@ impl LoadWithRxCounter<'_> {
     }
 
     /// Searches for the highest rate, then measures the CPU time per packet at that rate.
-    pub fn measure(&self, server: u32, times: PhaseDurations) -> Result<UdpResult> {
+    pub(crate) fn measure(&self, server: u32, times: PhaseDurations) -> Result<UdpResult> {
         let found = self.search(times)?;
         let before = CpuTime::now(server)?;
         let (sent, _) = self.step(found.rate.max(1000.0), times.steady)?;

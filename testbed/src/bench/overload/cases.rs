@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::slow_radius::ServerSpeed;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Load {
+pub(crate) enum Load {
     /// A new call is placed whenever one is online. This measures the capacity.
     Paced,
     /// A multiple of the capacity.
@@ -15,7 +15,7 @@ pub enum Load {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Case {
+pub(crate) struct Case {
     pub name: &'static str,
     pub loads: &'static [Load],
     pub lines: u32,
@@ -36,14 +36,14 @@ pub struct Case {
     pub kills_leader: bool,
 }
 
-pub const ALL_LOADS: [Load; 4] = [Load::Paced, Load::Times(2), Load::Times(10), Load::AtOnce];
+pub(crate) const ALL_LOADS: [Load; 4] = [Load::Paced, Load::Times(2), Load::Times(10), Load::AtOnce];
 const ONE_RUN: &[Load] = &[Load::Paced, Load::AtOnce];
 
 const fn server(threads: usize, login_ms: u64) -> Option<ServerSpeed> {
     Some(ServerSpeed { threads, per_login: Duration::from_millis(login_ms) })
 }
 
-pub const SLOW_RADIUS: Case = Case {
+pub(crate) const SLOW_RADIUS: Case = Case {
     name: "radius-slow",
     loads: &ALL_LOADS,
     lines: 3_000,
@@ -59,12 +59,12 @@ pub const SLOW_RADIUS: Case = Case {
     proxy: false,
     kills_leader: false,
 };
-pub const L2TPNS: Case = Case { name: "l2tpns", nodes: None, ..SLOW_RADIUS };
+pub(crate) const L2TPNS: Case = Case { name: "l2tpns", nodes: None, ..SLOW_RADIUS };
 const LARGE: Case =
     Case { lines: 20_000, tunnels: 200, paced_calls: 200, radius: server(1, 0), ..SLOW_RADIUS };
 const CPU: Case = Case { name: "cpu", cpu_percent: Some(15), ..LARGE };
 
-pub const CASES: [Case; 11] = [
+pub(crate) const CASES: [Case; 11] = [
     SLOW_RADIUS,
     L2TPNS,
     Case {

@@ -9,13 +9,13 @@ const PREFIX: &str = "holdfast-bench-";
 
 /// The limit lasts until this is dropped.
 #[derive(Debug)]
-pub struct CpuQuota {
+pub(crate) struct CpuQuota {
     group: PathBuf,
     pid: u32,
 }
 
 impl CpuQuota {
-    pub fn apply(pid: u32, percent: u32) -> io::Result<Self> {
+    pub(crate) fn apply(pid: u32, percent: u32) -> io::Result<Self> {
         let quota_us = PERIOD_US * percent / 100;
         let (root, file, limit) = match Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
             true => ("/sys/fs/cgroup", "cpu.max", format!("{quota_us} {PERIOD_US}")),

@@ -6,7 +6,7 @@ use super::cases::{ALL_LOADS, L2TPNS, SLOW_RADIUS};
 const LABELS: [&str; ALL_LOADS.len()] = ["Paced", "2 × capacity", "10 × capacity", "All at once"];
 
 /// Returns an SVG image, or `None` unless both servers have run with all loads.
-pub fn draw(results: &[OverloadResult]) -> Option<String> {
+pub(crate) fn draw(results: &[OverloadResult]) -> Option<String> {
     let (x, y) = (|load: usize| 90 + 140 * load, |rate: f64| 250.0 - 5.0 * rate);
     let text = |x: usize, y: f64, text: &str| format!("<text x='{x}' y='{y:.0}'>{text}</text>\n");
     let mut svg =

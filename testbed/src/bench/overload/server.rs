@@ -18,7 +18,7 @@ use crate::bench::radius::SECRET;
 const RADIUS_PORT: u16 = 1812;
 
 #[derive(Debug)]
-pub struct ServerUnderTest {
+pub(crate) struct ServerUnderTest {
     pub quotas: Vec<CpuQuota>,
     /// It runs on the host in the core, and the lab's only node stays idle.
     l2tpns: Option<L2tpns>,
@@ -27,7 +27,7 @@ pub struct ServerUnderTest {
 }
 
 impl ServerUnderTest {
-    pub fn start(case: &Case, program: &Path) -> Result<Self> {
+    pub(super) fn start(case: &Case, program: &Path) -> Result<Self> {
         let section =
             |_| format!("[[radius]]\naddress = '{CORE}'\nacct_port = {RADIUS_PORT}\nsecret = '{SECRET}'\n");
         let bed = ChaosLab::build(&ChaosLabSettings {
@@ -50,7 +50,7 @@ impl ServerUnderTest {
         Ok(Self { quotas: Vec::new(), l2tpns: l2tpns.transpose()?, radius_stall, bed })
     }
 
-    pub fn plan(&self) -> LoadGeneratorConfig {
+    pub(super) fn plan(&self) -> LoadGeneratorConfig {
         let mut plan = self.bed.plan();
         if self.l2tpns.is_some() {
             plan.target.set_ip(CORE.into());
@@ -59,7 +59,7 @@ impl ServerUnderTest {
     }
 
     /// Applies the bottleneck. RADIUS answers from `radius_from` on.
-    pub fn throttle(&mut self, case: &Case, radius_from: Instant) -> Result<()> {
+    pub(crate) fn throttle(&mut self, case: &Case, radius_from: Instant) -> Result<()> {
         self.radius_stall.iter().for_each(|stall| _ = stall.set(radius_from));
         for node in self.bed.nodes.values() {
             if let Some((pid, percent)) = node.pid().zip(case.cpu_percent) {
@@ -72,20 +72,20 @@ impl ServerUnderTest {
         Ok(())
     }
 
-    pub fn kill_leader(&mut self) -> Result<()> {
+    pub(crate) fn kill_leader(&mut self) -> Result<()> {
         let leader = self.bed.cluster_view()?.leader;
         Ok(self.bed.node(leader)?.kill()?)
     }
 
     /// The texts of the problems that the first running node reports.
-    pub fn problems(&self) -> Result<Vec<String>> {
+    pub(crate) fn problems(&self) -> Result<Vec<String>> {
         let node = self.bed.nodes.values().find(|node| node.pid().is_some()).ok_or("no node runs")?;
         let status = node.status()?;
         Ok(status.conditions.into_iter().filter(|it| it.code != "unsupervised").map(|it| it.text).collect())
     }
 
     /// The highest resident memory that a server process has had.
-    pub fn peak_memory_mb(&self) -> u64 {
+    pub(crate) fn peak_memory_mb(&self) -> u64 {
         let peak_kb = |pid: u32| {
             let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
             status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse::<u64>().ok()

@@ -16,14 +16,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const RECEIVE_BUFFER_BYTES: usize = 16 << 20;
 
 #[derive(Clone, Copy, Debug)]
-pub struct ServerSpeed {
+pub(crate) struct ServerSpeed {
     pub threads: usize,
     pub per_login: Duration,
 }
 
 impl ServerSpeed {
     /// Serves until the returned handle is dropped. The server stalls until the time that is stored in it.
-    pub fn start(self, socket: UdpSocket) -> std::io::Result<Arc<OnceLock<Instant>>> {
+    pub(super) fn start(self, socket: UdpSocket) -> std::io::Result<Arc<OnceLock<Instant>>> {
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
         setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES)?;
         let handle = Arc::new(OnceLock::new());

@@ -35,7 +35,7 @@ struct ResourceUsage {
     cpu: Duration,
 }
 
-pub fn hold(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
+pub(crate) fn hold(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
     let tunnels = (sessions / SESSIONS_PER_TUNNEL).max(setting.tunnels);
     let mut run = ScaleFixture::start(setting, (sessions, tunnels), sessions, has_blocks)?;
     run.fill(setting.concurrency)?;

@@ -24,7 +24,7 @@ struct ResponseTimes {
     status: Vec<f64>,
 }
 
-pub fn redial(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
+pub(crate) fn redial(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
     let mut run =
         ScaleFixture::start(setting, (sessions, sessions / SESSIONS_PER_TUNNEL), 2 * sessions, has_blocks)?;
     run.fixture.begin()?;

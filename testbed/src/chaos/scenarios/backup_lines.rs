@@ -30,7 +30,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
 /// One second of a download.
 const PROGRESS_BYTES: u64 = 125_000;
 
-pub fn linux_cpe(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn linux_cpe(fixture: &mut ChaosFixture) -> Result<()> {
     let played = with_customers(fixture, 1, download_through_faults);
     fixture.stop_real_client();
     played
@@ -72,7 +72,7 @@ fn download_through_faults(fixture: &mut ChaosFixture) -> Result<()> {
     Ok(())
 }
 
-pub fn carrier_outage(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn carrier_outage(fixture: &mut ChaosFixture) -> Result<()> {
     with_customers(fixture, CUSTOMERS, |fixture| {
         let mut carriers = [connect_carrier(fixture, LINES[0])?, connect_carrier(fixture, LINES[1])?];
         let before = switches(fixture)?;

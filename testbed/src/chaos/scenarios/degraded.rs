@@ -25,7 +25,7 @@ const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The node that owns the most groups (sets of tunnels that move together) loses its link to the core. Then
 /// all nodes do, because the core router restarts.
-pub fn core_link(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn core_link(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     let what = format!("node {victim} without its link to the core");
     fixture.outage(&what, FAULT_DURATION, |bed| bed.set_router_link(2, victim, false))?;
@@ -90,7 +90,7 @@ fn expect_why_blames_provider(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// The owner of the most groups, and then the leader, lose the link to the LACs and restart. The core's
 /// default route makes that failure hard to detect for the new process.
-pub fn lac_link_restart(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn lac_link_restart(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     restarted_without_lacs(fixture, victim, 0)?;
     let victim = fixture.leader()?;
@@ -138,7 +138,7 @@ fn expect_degraded_without_groups(fixture: &mut ChaosFixture, victim: u8, when: 
 }
 
 /// The daemon and its parent process are frozen, as in a paused container, while BIRD keeps running.
-pub fn frozen(fixture: &mut ChaosFixture) -> Result<()> {
+pub(super) fn frozen(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     let what = format!("node {victim} frozen");
     fixture.outage(&what, FAULT_DURATION, |bed| bed.node(victim)?.freeze())?;

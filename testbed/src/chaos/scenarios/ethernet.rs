@@ -59,7 +59,7 @@ const FAULTS: [(&str, ScenarioStepFn, ScenarioStepFn); 5] = [
     ),
 ];
 
-pub fn fail_owner(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn fail_owner(fixture: &mut ChaosFixture) -> Result<()> {
     with_traffic(fixture, inject_faults)
 }
 

@@ -14,7 +14,7 @@ use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::{ANYCAST, CORE, ChaosLab, FIRST_LAC};
 use holdfast_lab::error::expect_that;
 
-pub fn kill_announcer_and_fail_owner_link(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn kill_announcer_and_fail_owner_link(fixture: &mut ChaosFixture) -> Result<()> {
     let filter = format!("udp and (src {ANYCAST} and dst net 10.10.1.0/28 or port 9)");
     let capture = Capture::start(&fixture.bed.router(2).namespace, "any", &filter, fixture.bed.directory())?;
     let holder = wait_for_announcer(&fixture.bed, None)?;

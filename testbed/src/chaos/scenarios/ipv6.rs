@@ -38,7 +38,7 @@ struct ClientAddresses {
     lan: Ipv6Addr,
 }
 
-pub fn renew_and_rebind(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn renew_and_rebind(fixture: &mut ChaosFixture) -> Result<()> {
     let client = fixture.redial_as(USER, &["+ipv6"])?;
     let link = global_address(client.guest(), client.interface())?;
     start_dhcp6c(client.guest())?;

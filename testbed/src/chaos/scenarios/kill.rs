@@ -15,13 +15,13 @@ const HANG_DURATION: Duration = Duration::from_secs(30);
 const SESSION_LIMIT: &str = "\nmax_sessions = ";
 const REFUSE_CALLS: &str = "\nmax_sessions = 1 # ";
 
-pub fn owner(fixture: &mut ChaosFixture) -> Result<()> {
+pub(super) fn owner(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     kill(fixture, victim)
 }
 
 /// Gives the nodes the threads of a large host for one failover.
-pub fn owner_with_many_threads(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn owner_with_many_threads(fixture: &mut ChaosFixture) -> Result<()> {
     // The simulated LACs are one thread among hundreds. With an equal share of a busy host, they would read their
     // acknowledgements so late that they give up their tunnels.
     renice_simulator(fixture, "-10")?;
@@ -54,22 +54,22 @@ fn change_shards(fixture: &mut ChaosFixture, from: usize, to: usize) -> Result<(
     Ok(())
 }
 
-pub fn leader(fixture: &mut ChaosFixture) -> Result<()> {
+pub(super) fn leader(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.leader()?;
     kill(fixture, victim)
 }
 
-pub fn forwarder(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn forwarder(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.least_loaded_follower()?;
     kill(fixture, victim)
 }
 
-pub fn each(fixture: &mut ChaosFixture) -> Result<()> {
+pub(super) fn each(fixture: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     nodes.into_iter().try_for_each(|victim| kill(fixture, victim))
 }
 
-pub fn each_then_under_load(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn each_then_under_load(fixture: &mut ChaosFixture) -> Result<()> {
     each(fixture)?;
     let victim = fixture.leader()?;
     fixture.measure_event_under_load(20.0, |bed| bed.node(victim)?.kill())?;
@@ -77,7 +77,7 @@ pub fn each_then_under_load(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// The whole host stops responding while its links stay up, so only timeouts can detect the failure.
-pub fn machine(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn machine(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     fixture.note(format!("node {victim}"));
     fixture.measure_event(|bed| {
@@ -100,7 +100,7 @@ pub fn machine(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Stops only the daemon. BIRD keeps running, so the supervising processes must withdraw the routes.
-pub fn stop(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn stop(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     fixture.note(format!("node {victim}"));
     fixture.measure_event_for(HANG_DURATION, |bed| bed.node(victim)?.signal(Signal::SIGSTOP))?;

@@ -7,7 +7,7 @@ use holdfast_lab::error::expect_that;
 
 use super::kill;
 
-pub fn kill_owner(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn kill_owner(fixture: &mut ChaosFixture) -> Result<()> {
     let sessions = fixture.bed.node(1)?.sessions()?;
     let pseudowires = sessions.iter().filter_map(|session| session.pseudowire.as_ref());
     let cookies: std::collections::BTreeSet<_> = pseudowires.map(|wire| wire.cookie_bytes_up).collect();

@@ -66,7 +66,7 @@ struct LinkFailureRound {
     killed: Option<KilledProcess>,
 }
 
-pub fn random_failures(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn random_failures(fixture: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for _ in 0..fixture.rounds {
         let round = LinkFailureRound::choose(&mut fixture.rng, &nodes);

@@ -7,7 +7,7 @@ use holdfast_lab::node_api;
 use holdfast_management::api::{InjectedFault, TunnelOrSessionId};
 
 /// Damages one XDP entry, and repairs it with a restart.
-pub fn play(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn play(fixture: &mut ChaosFixture) -> Result<()> {
     // This also waits until the XDP program is loaded.
     fixture.check_forwarding();
     let (id, node) = fixture.bed.nodes.first_key_value().expect("a lab has a node");

@@ -6,7 +6,7 @@ use holdfast_lab::cluster::fixture::ChaosFixture;
 use super::restart::{CALL_RATE, move_groups};
 
 /// Adds two nodes, then removes them.
-pub fn grow_and_shrink(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn grow_and_shrink(fixture: &mut ChaosFixture) -> Result<()> {
     let new_ids = [next_id(fixture), next_id(fixture) + 1];
     for id in new_ids {
         join(fixture, id)?;
@@ -15,7 +15,7 @@ pub fn grow_and_shrink(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Kills a node permanently and replaces it with a new one.
-pub fn replace(fixture: &mut ChaosFixture) -> Result<()> {
+pub(super) fn replace(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     let new_id = next_id(fixture);
     fixture.measure_event(|bed| bed.node(victim)?.kill())?;

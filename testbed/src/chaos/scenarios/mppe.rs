@@ -8,7 +8,7 @@ use holdfast_lab::error::expect_that;
 
 use super::kill;
 
-pub fn hand_over_and_kill(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn hand_over_and_kill(fixture: &mut ChaosFixture) -> Result<()> {
     let sessions = fixture.bed.node(1)?.sessions()?;
     expect_that(sessions.iter().all(|session| session.mppe), || format!("not all have MPPE: {sessions:?}"))?;
     hand_over_idle_client(fixture)?;
@@ -48,7 +48,7 @@ fn hand_over_idle_client(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Routes all LAC traffic to one node, then blocks that node's UDP to the other members. Packets must pass
 /// between them over TLS instead.
-pub fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.least_loaded_follower()?;
     fixture.measure_event(|bed| bed.route_lacs_to("add", victim))?;
     let [passed_before, by_tls_before] = inter_node_packets(&fixture.bed)?;

@@ -27,12 +27,12 @@ const PHASE_DURATION: Duration = Duration::from_secs(15);
 /// Applied independently to each direction between the nodes.
 const LOSSY_LINK: Impairment = Impairment { loss: 5.0, duplication: 5.0, reordering: 5.0, delay_ms: 20 };
 
-pub fn partition_owner(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn partition_owner(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     partition(fixture, victim)
 }
 
-pub fn partition_leader(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn partition_leader(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.leader()?;
     partition(fixture, victim)
 }
@@ -57,7 +57,7 @@ fn heal(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.restore()
 }
 
-pub fn one_way(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn one_way(fixture: &mut ChaosFixture) -> Result<()> {
     for inbound in [true, false] {
         let victim = fixture.owner()?;
         fixture.measure_event_for(PHASE_DURATION, |bed| {
@@ -74,7 +74,7 @@ pub fn one_way(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Blocks UDP between the leader and the other nodes. The leader must keep working over TCP.
-pub fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.leader()?;
     fixture.note(format!("node {victim}"));
     let before = groups_by_node(&fixture.bed)?;
@@ -94,7 +94,7 @@ pub fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// A node's heartbeats depend on a TCP connection that loses packets.
-pub fn lossy_without_udp(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn lossy_without_udp(fixture: &mut ChaosFixture) -> Result<()> {
     for is_leader in [true, false] {
         let victim = if is_leader { fixture.leader()? } else { fixture.least_loaded_follower()? };
         fixture.note(format!("node {victim}"));
@@ -109,7 +109,7 @@ pub fn lossy_without_udp(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Each router loses its link to a different node.
-pub fn routers_differ(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn routers_differ(fixture: &mut ChaosFixture) -> Result<()> {
     let ids: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     let [first, second, ..] = ids[..] else {
         return Err(Error::Unmet("routers-differ needs two nodes".into()));
@@ -127,7 +127,7 @@ pub fn routers_differ(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// A node that cannot reach the LACs must give up its tunnels. Tests the owner of the most tunnel groups,
 /// then the leader, then all nodes at once.
-pub fn no_route_to_lacs(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn no_route_to_lacs(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     without_lac_route(fixture, victim, NO_ROUTE_DURATION)?;
     let victim = fixture.leader()?;
@@ -196,7 +196,7 @@ pub(super) fn member(bed: &ChaosLab, id: u8) -> Result<MemberStatus> {
 }
 
 /// A node returns, and the routers rehash half of all flows. No group may change its owner.
-pub fn ecmp_return(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn ecmp_return(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.least_loaded_follower()?;
     fixture.bed.node(victim)?.terminate()?;
     fixture.bed.wait_routes()?;
@@ -215,7 +215,7 @@ pub fn ecmp_return(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.restore()
 }
 
-pub fn lossy(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn lossy(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.measure_event_for(PHASE_DURATION, |bed| {
         bed.mesh.impair_all(LOSSY_LINK);
         Ok(())
@@ -225,7 +225,7 @@ pub fn lossy(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.restore()
 }
 
-pub fn slow_disk(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn slow_disk(fixture: &mut ChaosFixture) -> Result<()> {
     for victim in [fixture.leader()?, fixture.least_loaded_follower()?] {
         fixture.measure_event_for(PHASE_DURATION, |bed| {
             bed.node(victim)?.inject_fault(ProcessFault::SlowDisk)

@@ -24,7 +24,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts a node of another cluster, with an unused ID and then with a member's ID. Then connects with that
 /// cluster's certificates and with none, and finally sends random data.
-pub fn connect_non_members(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn connect_non_members(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     let seed: u64 = fixture.rng.random();
     let mut intruders = vec![UnauthorizedTlsClient::without_certificate()?];

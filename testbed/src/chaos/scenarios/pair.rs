@@ -22,14 +22,14 @@ const OUTAGE: Duration = Duration::from_secs(45);
 const BRIEF: Duration = Duration::from_secs(8);
 
 /// Kills the leader and promotes the follower. Once the former leader has rejoined, does the reverse.
-pub fn promote_each(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn promote_each(fixture: &mut ChaosFixture) -> Result<()> {
     let (leader, follower) = (fixture.leader()?, fixture.least_loaded_follower()?);
     promote_survivor(fixture, follower, OUTAGE)?;
     promote_survivor(fixture, leader, BRIEF)
 }
 
 /// The survivor is partitioned first, so it lacks the calls that the majority has answered since.
-pub fn promote_one_of_three(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn promote_one_of_three(fixture: &mut ChaosFixture) -> Result<()> {
     let survivor = fixture.least_loaded_follower()?;
     inject_and_clear_calls(fixture, BRIEF, |bed| partition(bed, survivor))?;
     promote_survivor(fixture, survivor, OUTAGE)?;
@@ -41,7 +41,7 @@ pub fn promote_one_of_three(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Node 2 is promoted while node 1 still runs behind a partition. When the partition heals, node 1 must exit
 /// as obsolete despite its lower ID.
-pub fn promote_one_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn promote_one_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
     lose_quorum(fixture, BRIEF, |bed| partition(bed, 2))?;
     inject_and_clear_calls(fixture, OUTAGE, |bed| promote(bed, 2))?;
     fixture.measure_event(|bed| heal(bed, 1))?;
@@ -51,7 +51,7 @@ pub fn promote_one_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Both nodes are promoted and answer calls. When the partition heals, node 2 must exit as obsolete, although
 /// it was promoted later.
-pub fn promote_both_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn promote_both_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
     inject_and_clear_calls(fixture, BRIEF, |bed| {
         partition(bed, 2)?;
         promote(bed, 1)?;
@@ -74,7 +74,7 @@ pub fn promote_both_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Upgrades from the previous release as the package does. The promoted node must still be able to roll back.
-pub fn upgrade(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn upgrade(fixture: &mut ChaosFixture) -> Result<()> {
     let [old, new] = fixture.bed.programs()?;
     let version = upgrade::wait_table_version(&fixture.bed, |version| version > 1)?;
     fixture.bed.nodes.values_mut().for_each(|node| node.set_program(&new));
@@ -89,7 +89,7 @@ pub fn upgrade(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Restarts both nodes in turn, then follows the manual's procedure for a reboot: remove the node, stop it,
 /// start it and add it again.
-pub fn maintenance(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn maintenance(fixture: &mut ChaosFixture) -> Result<()> {
     inject_and_clear_calls(fixture, BRIEF, |bed| restart::restart_all_in_turn(bed).map(drop))?;
     fixture.restore()?;
     fixture.measure_event_under_load(CALL_RATE, |bed| {

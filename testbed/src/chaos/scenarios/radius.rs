@@ -2,11 +2,11 @@
 //! ([`record_checks`]).
 
 mod coa;
-pub mod counters;
+pub(crate) mod counters;
 mod database;
 mod kills;
 mod record_checks;
-pub mod unfit;
+pub(crate) mod unfit;
 
 use std::time::{Duration, Instant};
 
@@ -20,9 +20,9 @@ use holdfast_lab::node_api;
 
 use record_checks::OnlineUsers;
 
-pub use coa::coa_and_disconnect;
-pub use database::failovers;
-pub use kills::kills;
+pub(crate) use coa::coa_and_disconnect;
+pub(crate) use database::failovers;
+pub(crate) use kills::kills;
 
 /// Longer than the interim interval plus its jitter.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(100);

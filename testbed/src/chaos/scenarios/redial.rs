@@ -23,7 +23,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Checks that no tunnel is refused because of an ID in hold-down, and that existing sessions are
 /// undisturbed.
-pub fn waves(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn waves(fixture: &mut ChaosFixture) -> Result<()> {
     for number in 1..=WAVES {
         let before = dropped_without_id(fixture)?;
         let redialled = wave(fixture, number, TUNNELS)?;
@@ -46,7 +46,7 @@ fn dropped_without_id(fixture: &ChaosFixture) -> Result<u64> {
 
 /// Dials one larger wave. The nodes must keep announcing their routes, and keep answering the HELLOs of the
 /// established tunnels.
-pub fn storm(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn storm(fixture: &mut ChaosFixture) -> Result<()> {
     let log_ends = fixture.bed.log_ends();
     wave(fixture, 1, STORM_TUNNELS)?;
     for withdrawal in fixture.bed.withdrawals(log_ends) {

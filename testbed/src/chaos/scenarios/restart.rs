@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_BLACKOUT: Duration = Duration::from_secs(15);
 
 /// Restarts each node with SIGTERM while calls arrive.
-pub fn rolling(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn rolling(fixture: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     let standalone = !fixture.is_cluster();
     for id in nodes {
@@ -38,7 +38,7 @@ pub fn rolling(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Requests a restart of all nodes at once, as an unattended upgrade would. They must restart one at a time
 /// and get their tunnel groups back automatically.
-pub fn together(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn together(fixture: &mut ChaosFixture) -> Result<()> {
     let mut away: Vec<(Instant, Instant)> = Vec::new();
     fixture.measure_event_under_load(CALL_RATE, |bed| {
         away = restart_all_in_turn(bed)?;
@@ -83,7 +83,7 @@ fn restart_in_turn(node: &mut Node) -> Result<(Instant, Instant)> {
 }
 
 /// Drains, restarts and undrains each node.
-pub fn drain(fixture: &mut ChaosFixture) -> Result<()> {
+pub(super) fn drain(fixture: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for id in nodes {
         fixture
@@ -141,7 +141,7 @@ pub(super) fn move_groups(
 }
 
 /// Kills all nodes at once, so that only the Raft logs on disk survive.
-pub fn power(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn power(fixture: &mut ChaosFixture) -> Result<()> {
     let downtime = MAX_BLACKOUT.mul_f64(fixture.rng.random_range(0.2..1.0));
     let sabotage = fixture.params.sabotage;
     fixture.note(format!("down for {:.1} s", downtime.as_secs_f64()));

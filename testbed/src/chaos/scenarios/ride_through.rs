@@ -30,26 +30,26 @@ const FAST_AUDIT: &str = "\n[ppp]\necho_interval = \"2s\"\n";
 const SHORT_ISOLATION: &str = "[cluster]\nisolation_limit = 60\n";
 
 /// A majority is dead for 40 seconds.
-pub fn short(fixture: &mut ChaosFixture) -> Result<()> {
+pub(super) fn short(fixture: &mut ChaosFixture) -> Result<()> {
     reconfigure(fixture, |text| text + FAST_AUDIT)?;
     outage_with_accounting(fixture, SHORT, kill_majority)?;
     reconfigure(fixture, |text| text.replace(FAST_AUDIT, ""))
 }
 
 /// A majority is dead for five minutes, with the default settings. xl2tpd sends a HELLO every minute.
-pub fn long(fixture: &mut ChaosFixture) -> Result<()> {
+pub(super) fn long(fixture: &mut ChaosFixture) -> Result<()> {
     outage_with_accounting(fixture, Duration::from_secs(300), kill_majority)
 }
 
 /// No node can write to its disk, and the leader does not change.
-pub fn stalled_disks(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn stalled_disks(fixture: &mut ChaosFixture) -> Result<()> {
     outage_with_accounting(fixture, Duration::from_secs(120), |bed| {
         bed.nodes.values().try_for_each(|node| node.inject_fault(ProcessFault::StalledDisk))
     })
 }
 
 /// A majority is dead for 40 seconds, in a lab without RADIUS.
-pub fn without_accounting(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn without_accounting(fixture: &mut ChaosFixture) -> Result<()> {
     begin(fixture, kill_majority)?;
     churn(fixture, SHORT)?;
     end(fixture)
@@ -57,7 +57,7 @@ pub fn without_accounting(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// The LACs' router alternates between a partitioned node and the working majority. The core router keeps
 /// sending to the majority.
-pub fn flapping(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn flapping(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     fixture.simulator.request(&Command::Mark)?;
     fixture.bed.mesh.drop_from(victim);
@@ -77,7 +77,7 @@ pub fn flapping(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// When `isolation_limit` expires, the surviving node stops acknowledging and withdraws its routes. The
 /// quorum returns before the LACs have given up.
-pub fn isolation_limit(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn isolation_limit(fixture: &mut ChaosFixture) -> Result<()> {
     restart_with(fixture, "[cluster]\n", SHORT_ISOLATION)?;
     let survivor = begin(fixture, kill_majority)?;
     churn(fixture, SHORT)?;

@@ -26,7 +26,7 @@ use super::{ethernet, radius};
 const HELLO_INTERVAL_MS: u64 = 200;
 
 /// `old_version` is the table version of the release with which the nodes start.
-pub fn upgrade_and_roll_back(fixture: &mut ChaosFixture, old_version: u32) -> Result<()> {
+pub(crate) fn upgrade_and_roll_back(fixture: &mut ChaosFixture, old_version: u32) -> Result<()> {
     let [previous, new] = fixture.bed.programs()?;
     fixture
         .simulator

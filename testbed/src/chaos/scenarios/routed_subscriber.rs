@@ -15,7 +15,7 @@ const BLOCKS: [&str; 2] = ["203.0.113.0/24", "198.51.100.0/24"];
 const HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 9);
 const ROUTES_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub fn routed_network(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn routed_network(fixture: &mut ChaosFixture) -> Result<()> {
     let client = fixture.redial_as(SITE, &[])?;
     let address = client.address();
     client.add_lan_host(HOST)?;

@@ -36,7 +36,7 @@ const REACTION_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Throttles a follower, then the leader. Each must lose its tunnel groups and its traffic, and get them back
 /// after recovering.
-pub fn throttled(fixture: &mut ChaosFixture) -> Result<()> {
+pub(super) fn throttled(fixture: &mut ChaosFixture) -> Result<()> {
     for choose in [ChaosFixture::least_loaded_follower, ChaosFixture::leader] {
         rebalance(fixture)?;
         let victim = choose(fixture)?;
@@ -51,7 +51,7 @@ pub fn throttled(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Short pauses as under a CPU quota, then pauses that each cause a failover.
-pub fn other_pauses(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn other_pauses(fixture: &mut ChaosFixture) -> Result<()> {
     for cycle in [QUOTA, LONG_PAUSES] {
         rebalance(fixture)?;
         let victim = fixture.leader()?;
@@ -67,7 +67,7 @@ pub fn other_pauses(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Throttles all nodes. The cluster must lengthen its timers, and all nodes must stay announced.
-pub fn all_throttled(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn all_throttled(fixture: &mut ChaosFixture) -> Result<()> {
     rebalance(fixture)?;
     let all: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     while_throttled(fixture, &all, THROTTLED, |fixture| {
@@ -85,7 +85,7 @@ pub fn all_throttled(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Hangs the leader's control thread. The node keeps answering heartbeats.
-pub fn hung_thread(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn hung_thread(fixture: &mut ChaosFixture) -> Result<()> {
     rebalance(fixture)?;
     let victim = fixture.leader()?;
     fixture.outage(&format!("node {victim} with a hung control thread"), HANG, |bed| {
@@ -97,7 +97,7 @@ pub fn hung_thread(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Blocks log output on all nodes. Every call is logged, so the fault takes effect at once.
-pub fn blocked_log(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn blocked_log(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.outage("logs blocked", FAULT_DURATION, |bed| inject_on_all(bed, ProcessFault::BlockedLog))?;
     expect_announced(fixture)?;
     fixture.hang_up_spare_calls()?;
@@ -105,7 +105,7 @@ pub fn blocked_log(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Stalls the disks of all nodes. Nothing can be committed, but every node must keep forwarding.
-pub fn stalled_disks(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn stalled_disks(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.begin_excuse(Excuse::NoQuorum)?;
     fixture.outage("all disks stalled", DISK_STALL, |bed| inject_on_all(bed, ProcessFault::StalledDisk))?;
     expect_announced(fixture)?;
@@ -123,7 +123,7 @@ pub fn stalled_disks(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Adds latency between the members. Calls and failover must work without any configuration change.
-pub fn high_latency(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn high_latency(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.outage("members 150 ms apart", DISK_STALL, |bed| {
         bed.mesh.set_round_trip(ROUND_TRIP);
         Ok(())
@@ -142,7 +142,7 @@ pub fn high_latency(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Checks that a node warns when `holdfast anycast watch` is not running. The scenario `frozen` tests that
 /// this process withdraws the routes of a frozen daemon.
-pub fn without_watch_process(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn without_watch_process(fixture: &mut ChaosFixture) -> Result<()> {
     let first = *fixture.bed.nodes.keys().next().expect("a cluster has nodes");
     for runs in [false, true] {
         fixture.measure_event(|bed| bed.node(first)?.set_watch(runs))?;
@@ -154,7 +154,7 @@ pub fn without_watch_process(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Starts a node whose clock makes its certificate not yet valid. It must exit with code 1, because systemd
 /// restarts the daemon after any code but 0 and 2.
-pub fn wrong_clock(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn wrong_clock(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     fixture.measure_event(|bed| bed.node(victim)?.kill())?;
     let node = fixture.bed.node(victim)?;

@@ -24,7 +24,7 @@ use rand::RngExt;
 use self::mass_redial::RedialledCarrier;
 use self::schedule::{Fault, ScheduledFault};
 
-pub const NAME: &str = "soak";
+pub(crate) const NAME: &str = "soak";
 
 const PING_INTERVAL_MS: u64 = 250;
 const HELLO_INTERVAL_MS: u64 = 500;
@@ -38,7 +38,7 @@ const MESH_LOSS_PERCENT: f64 = 3.0;
 /// The time for a signal to take effect, after which the state of the lab shows the fault.
 const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 
-pub fn run(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn run(fixture: &mut ChaosFixture) -> Result<()> {
     let (seed, members) = (fixture.params.seed, fixture.bed.nodes.len());
     expect_that(members >= 3, || "the soak needs at least three nodes".into())?;
     fixture.simulator.request(&Command::Ping {

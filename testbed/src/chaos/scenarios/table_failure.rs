@@ -27,7 +27,7 @@ const FREEZE_TIMEOUT: Duration = Duration::from_secs(60);
 const FATAL_USER: &str = "site";
 
 /// One login makes the session table's `apply` panic on all members.
-pub fn panic(fixture: &mut ChaosFixture) -> Result<()> {
+pub(super) fn panic(fixture: &mut ChaosFixture) -> Result<()> {
     for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
         let node = fixture.bed.node(id)?;
         node.set_table_panic(&format!("apply:{FATAL_USER}"));
@@ -62,7 +62,7 @@ pub fn panic(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Every disk sync fails on all members, as when they share a storage system.
-pub fn disks(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn disks(fixture: &mut ChaosFixture) -> Result<()> {
     stay_frozen(fixture, |bed| {
         bed.nodes.values().try_for_each(|node| node.inject_fault(ProcessFault::FailingDisk))
     })?;

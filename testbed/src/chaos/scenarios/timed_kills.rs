@@ -17,7 +17,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Kills the owner right after it has acknowledged a message. The acknowledged state must survive.
-pub fn acknowledged(fixture: &mut ChaosFixture) -> Result<()> {
+pub(super) fn acknowledged(fixture: &mut ChaosFixture) -> Result<()> {
     for _ in 0..ROUNDS {
         for moment in [
             ProtocolMilestone::HelloAcknowledged,
@@ -61,7 +61,7 @@ fn kill_at(fixture: &mut ChaosFixture, moment: ProtocolMilestone) -> Result<()> 
 
 /// Kills the owner during a burst of calls. Established calls must survive, and the others must complete by
 /// retransmission.
-pub fn burst(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn burst(fixture: &mut ChaosFixture) -> Result<()> {
     for _ in 0..ROUNDS {
         let victim = fixture.busiest()?;
         let count = fixture.draw_kill_point(SPARE_SUBSCRIBERS);

@@ -23,7 +23,7 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 const MIXED_RELEASE_TIME: Duration = Duration::from_millis(500);
 
 /// Follows the manual's checklist for clusters without the package, and then kills a node.
-pub fn from_older_release(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn from_older_release(fixture: &mut ChaosFixture) -> Result<()> {
     let [_, new] = fixture.bed.programs()?;
     let version = wait_table_version(&fixture.bed, |version| version > 1)?;
     for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
@@ -52,7 +52,7 @@ pub fn from_older_release(fixture: &mut ChaosFixture) -> Result<()> {
 /// While any old binary runs, the table keeps the old format version and no row has the field, because an old
 /// binary would drop it. Finalizing the upgrade raises the version. A node that is downgraded after that must
 /// refuse to start and log the reason.
-pub fn to_next_release(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn to_next_release(fixture: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     let (&first, &last) = nodes.first().zip(nodes.last()).expect("a cluster has nodes");
     let [old, next] = fixture.bed.programs()?;

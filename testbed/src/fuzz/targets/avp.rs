@@ -4,7 +4,7 @@
 use holdfast_protocol::Secret;
 use holdfast_protocol::avp::{Avps, hide, unhide};
 
-pub fn run(body: &[u8]) {
+pub(super) fn run(body: &[u8]) {
     let secret = Secret::new(*b"tunnel-secret");
     let random_vector = body.get(..16).unwrap_or(body);
     for avp in Avps::new(body).flatten() {

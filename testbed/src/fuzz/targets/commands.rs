@@ -28,7 +28,7 @@ const SAME_ENTRY: u8 = 0x80;
 const SNAPSHOT: u8 = 0x40;
 
 /// Each four bytes are one step; see [`CommandSequenceBuilder::step`].
-pub fn run(input: &[u8]) {
+pub(super) fn run(input: &[u8]) {
     apply_script(input);
 }
 

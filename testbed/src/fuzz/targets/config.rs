@@ -5,7 +5,7 @@ use std::path::Path;
 
 use holdfast_config::Config;
 
-pub fn run(text: &[u8]) {
+pub(super) fn run(text: &[u8]) {
     let text = &*String::from_utf8_lossy(text);
     let (file, variables) = text.split_once('\0').unwrap_or((text, ""));
     let environment = variables.lines().filter_map(|line| line.split_once('='));

@@ -6,7 +6,7 @@ use holdfast_protocol::header::{Packet, decode};
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{Secret, header};
 
-pub fn run(datagram: &[u8]) {
+pub(super) fn run(datagram: &[u8]) {
     let Ok(Packet::Control(packet)) = decode(datagram) else {
         return;
     };

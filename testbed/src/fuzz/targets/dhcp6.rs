@@ -9,7 +9,7 @@ use holdfast_lns::ipv6::dhcp6::{Duid, REPLY_BYTES_MAX, Server, build_reply};
 const ADVERTISE: u8 = 2;
 const REPLY: u8 = 7;
 
-pub fn run(received: &[u8]) {
+pub(super) fn run(received: &[u8]) {
     let dns = [Ipv6Addr::LOCALHOST; 8];
     let server = Server {
         duid: Duid::of_cluster("fuzz"),

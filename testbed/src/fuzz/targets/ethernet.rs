@@ -12,7 +12,7 @@ use holdfast_dataplane::offload::vnet::VnetHeader;
 
 const VLAN: u16 = 117;
 
-pub fn run(input: &[u8]) {
+pub(super) fn run(input: &[u8]) {
     let Some((offload, frame)) = input.split_first_chunk() else {
         return;
     };

@@ -27,7 +27,7 @@ const FRAME_MAGIC: [u8; 4] = *b"HfR\xa7";
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
-pub fn run(edits: &[u8]) {
+pub(super) fn run(edits: &[u8]) {
     static UNDAMAGED: OnceLock<Files> = OnceLock::new();
     let mut files = UNDAMAGED.get_or_init(undamaged).clone();
     let mut forged = false;

@@ -29,7 +29,7 @@ const MTU: u16 = 100;
 const ENCRYPTED: u16 = 0x4007;
 const MPPE_KEY: [u8; 16] = [7; 16];
 
-pub fn run(datagram: &[u8]) {
+pub(super) fn run(datagram: &[u8]) {
     for v3 in [None, Some(Transport::Udp), Some(Transport::Ip)] {
         fuzz_tunnel(v3, datagram);
     }

@@ -21,7 +21,7 @@ use holdfast_ppp::{
 const CODE_AT: usize = 4;
 const STEP: Duration = Duration::from_millis(400);
 
-pub fn run(input: &[u8]) {
+pub(super) fn run(input: &[u8]) {
     // The first byte selects the authentication methods, because PAP would be unreachable if CHAP always came
     // first.
     let Some((choice, input)) = input.split_first() else {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_ppp::{Link, LinkConfig, Output, Proxy, Secret, Verdict};
 
-pub fn run(input: &[u8]) {
+pub(super) fn run(input: &[u8]) {
     let mut values = chunks::chunks(input).map(<[u8]>::to_vec);
     let proxy = Proxy {
         last_sent: values.next(),

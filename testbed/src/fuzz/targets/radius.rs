@@ -6,7 +6,7 @@ use holdfast_aaa::radius::{Builder, Code, Packet, verify_reply, verify_request};
 
 const SECRET: &[u8] = b"secret";
 
-pub fn run(received: &[u8]) {
+pub(super) fn run(received: &[u8]) {
     let _ = verify_request(received, SECRET);
     let _ = verify_reply(received, SECRET, &[0; 16], true);
     let Ok(packet) = Packet::parse(received) else {

@@ -6,7 +6,7 @@ use holdfast_cluster::commands::ExtendedBatch;
 use holdfast_cluster::table::Restore;
 use prost::Message;
 
-pub fn run(input: &[u8]) {
+pub(super) fn run(input: &[u8]) {
     let mut restore = Restore::default();
     if restore.part(input).is_ok()
         && let Ok(table) = restore.finish()

@@ -16,7 +16,7 @@ use holdfast_protocol::{Connection, Event, Secret, SessionId, Settings, TunnelId
 /// Time between two messages. Long enough for retransmissions and timeouts to occur.
 const STEP: Duration = Duration::from_millis(700);
 
-pub fn run(input: &[u8]) {
+pub(super) fn run(input: &[u8]) {
     let mut messages = chunks::chunks(input);
     let Some(mut connection) = messages.next().and_then(open) else {
         return;

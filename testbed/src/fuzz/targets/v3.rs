@@ -13,7 +13,7 @@ const STEP: Duration = Duration::from_millis(700);
 const TUNNEL: TunnelId = TunnelId::new(0x2222).expect("not zero");
 const LOCAL: Local = Local { router_id: 2, id_suffix: 0x2222, nonce: [0xb0; 16] };
 
-pub fn run(input: &[u8]) {
+pub(super) fn run(input: &[u8]) {
     let mut messages = chunks::chunks(input);
     if let Some(connection) = messages.next().and_then(answer) {
         feed_messages(connection, messages);

@@ -20,13 +20,13 @@ impl Lac {
     }
 
     /// When the oldest unacknowledged message was first sent.
-    pub fn waiting_since(&self) -> Option<Duration> {
+    pub(crate) fn waiting_since(&self) -> Option<Duration> {
         self.first_copies.values().map(|(at, _)| *at).min()
     }
 
     /// Advances Ns towards its wraparound, as thousands of acknowledged HELLOs would. Returns the LNS's
     /// tunnel ID, or `None` if the tunnel is not established and idle.
-    pub fn approach_wrap(&mut self, now: Duration) -> Option<TunnelId> {
+    pub(crate) fn approach_wrap(&mut self, now: Duration) -> Option<TunnelId> {
         let mut snapshot = self.line.connection.snapshot();
         if !self.established || !snapshot.unacknowledged.is_empty() {
             return None;

@@ -149,7 +149,7 @@ impl RelayBudget {
 
 impl Process {
     /// Processes a message from another node.
-    pub fn on_wire(&mut self, from: u64, wire: NodeMessage) {
+    pub(crate) fn on_wire(&mut self, from: u64, wire: NodeMessage) {
         if wire.is_stream() {
             self.note_stream(from);
             self.raft_copies.note_frame(self.now, NodeId::new(from));
@@ -305,12 +305,12 @@ impl Process {
     }
 
     /// The failure timeout by which this process paces failovers and elections.
-    pub fn failure_timeout(&self) -> Duration {
+    pub(crate) fn failure_timeout(&self) -> Duration {
         self.members.timing.needed_timeout.min(Timers::TIMEOUT_MAX).max(self.members.timing.timers.timeout())
     }
 
     /// This process's view of the cluster, for a trace.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let (leadership, members) = (self.replica().leadership(), &self.members);
         let alive = members.services.iter().map(|(node, service)| (node.get(), service.surely));
         format!(

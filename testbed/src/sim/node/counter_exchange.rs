@@ -24,7 +24,7 @@ use crate::sim::facts::{BillingEvent, ObservedEvent};
 
 /// The ID of the node whose counter files are often truncated, and whose disk is often too full to write
 /// them.
-pub const UNRELIABLE_DISK: u64 = 1;
+pub(crate) const UNRELIABLE_DISK: u64 = 1;
 
 /// Ticks between Interim-Updates. Far shorter than a RADIUS server could ask for, so that most failovers fall
 /// between two closely spaced records.

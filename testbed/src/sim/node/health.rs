@@ -76,7 +76,7 @@ impl Process {
     }
 
     /// Whether this process acknowledges and discards control messages.
-    pub fn is_riding(&self) -> bool {
+    pub(crate) fn is_riding(&self) -> bool {
         matches!(
             self.runtime.shared.table.published().ride_through.decision().mode,
             RideThroughMode::Riding { .. }

@@ -120,11 +120,11 @@ impl Machine {
         self.process.as_ref()
     }
 
-    pub fn is_dead(&self) -> bool {
+    pub(crate) fn is_dead(&self) -> bool {
         self.process.is_none()
     }
 
-    pub fn is_retired(&self) -> bool {
+    pub(crate) fn is_retired(&self) -> bool {
         self.retired
     }
 
@@ -133,7 +133,7 @@ impl Machine {
         self.retired = true;
     }
 
-    pub fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.paused_at.is_some()
     }
 
@@ -143,12 +143,12 @@ impl Machine {
     }
 
     /// From when on its process knows which members are dead.
-    pub fn start_ends(&self) -> Duration {
+    pub(crate) fn start_ends(&self) -> Duration {
         self.start_ends
     }
 
     /// Since when its process has run without a pause; `None` if there is none, or if it is stopped.
-    pub fn steady_since(&self) -> Option<Duration> {
+    pub(crate) fn steady_since(&self) -> Option<Duration> {
         self.running().map(|_| self.steady_since)
     }
 
@@ -161,12 +161,12 @@ impl Machine {
 
     /// Whether its process holds this pseudowire VLAN now. A paused process counts if it would use the VLAN
     /// on resuming.
-    pub fn uses_vlan(&self, vlan: Vlan, now: Duration) -> bool {
+    pub(crate) fn uses_vlan(&self, vlan: Vlan, now: Duration) -> bool {
         self.process.as_ref().is_some_and(|process| process.uses_vlan(vlan, self.clock(now)))
     }
 
     /// A new process or member has connected. The silence before that is no pause of its stream.
-    pub fn accept_connection(&mut self, now: Duration, from: u64) {
+    pub(crate) fn accept_connection(&mut self, now: Duration, from: u64) {
         let pauses = StreamPauseTracker::new(self.clock(now));
         if let Some(process) = self.process.as_mut().filter(|_| self.paused_at.is_none()) {
             process.pauses.insert(from, pauses);
@@ -174,17 +174,17 @@ impl Machine {
     }
 
     /// Sets the kernel's routes.
-    pub fn set_routes(&mut self, routes: SimulatedRoutingState) {
+    pub(crate) fn set_routes(&mut self, routes: SimulatedRoutingState) {
         self.routes = routes;
     }
 
     /// The configuration is reloaded with this `[cluster] failure_timeout`.
-    pub fn set_shortest_timeout(&mut self, timeout: Duration) {
+    pub(crate) fn set_shortest_timeout(&mut self, timeout: Duration) {
         self.shortest_timeout = timeout;
     }
 
     /// Blocks all disk syncs until `until`.
-    pub fn stall_disk(&mut self, now: Duration, until: Duration) {
+    pub(crate) fn stall_disk(&mut self, now: Duration, until: Duration) {
         // The failure detector runs on the thread that syncs, so a stalled disk is a pause for it.
         if now < self.start_ends {
             self.start_ends += until.saturating_sub(now.max(self.disk_stalled_until));
@@ -198,14 +198,14 @@ impl Machine {
     }
 
     /// Moves the clock forward, as after a suspend.
-    pub fn jump(&mut self, now: Duration, ahead: Duration) {
+    pub(crate) fn jump(&mut self, now: Duration, ahead: Duration) {
         self.local_time = self.clock(now) + ahead;
         self.at = now;
         self.steady_since = now;
     }
 
     /// Steps the wall clock forward or backward.
-    pub fn set_wall_clock(&mut self, epoch: Duration) {
+    pub(crate) fn set_wall_clock(&mut self, epoch: Duration) {
         self.epoch = epoch;
     }
 
@@ -221,7 +221,7 @@ impl Machine {
         self.boots
     }
 
-    pub fn die(&mut self, now: Duration, death: CrashKind) {
+    pub(crate) fn die(&mut self, now: Duration, death: CrashKind) {
         self.process = None;
         self.paused_at = None;
         self.backlog.clear();
@@ -231,7 +231,7 @@ impl Machine {
         }
     }
 
-    pub fn stop(&mut self, now: Duration) {
+    pub(crate) fn stop(&mut self, now: Duration) {
         if self.process.is_some() && self.paused_at.is_none() {
             self.paused_at = Some(now);
         }
@@ -269,7 +269,7 @@ impl Machine {
     }
 
     /// Runs an operator's command on the process, unless it is paused or dead.
-    pub fn run_command<R>(
+    pub(crate) fn run_command<R>(
         &mut self,
         now: Duration,
         order: impl FnOnce(&mut Process) -> R,

@@ -15,7 +15,7 @@ use super::table::TableThreadInput;
 impl Process {
     /// Takes the next step to add a voter: adds the node as a learner, then promotes it when it has caught
     /// up. Call on the leader. Returns `true` when done.
-    pub fn add_member(&mut self, node: u64) -> bool {
+    pub(crate) fn add_member(&mut self, node: u64) -> bool {
         let group = self.replica().members();
         if group.voters.contains(&NodeId::new(node)) && !group.is_joint() {
             return self.is_membership_known();
@@ -31,7 +31,7 @@ impl Process {
 
     /// Takes the next step to remove a member: moves its groups, transfers its leadership, then removes it.
     /// Call on the leader. Returns `true` when done.
-    pub fn remove_member(&mut self, node: u64) -> bool {
+    pub(crate) fn remove_member(&mut self, node: u64) -> bool {
         let group = self.replica().members();
         if !group.contains(NodeId::new(node)) {
             return self.is_membership_known();
@@ -60,7 +60,7 @@ impl Process {
 
     /// Moves all tunnel groups away from node `from`, or gives node `to` its fair share of them. With
     /// neither, rebalances all nodes.
-    pub fn move_groups(&mut self, from: Option<u64>, to: Option<u64>) {
+    pub(crate) fn move_groups(&mut self, from: Option<u64>, to: Option<u64>) {
         let (from, to) = (from.map(NodeId::new), to.map(NodeId::new));
         let shares = self.replica().table().shares();
         self.propose_moves(plan_moves(&shares, &self.eligible_owners(from), from, to));
@@ -81,13 +81,13 @@ impl Process {
     }
 
     /// Transfers the leadership to another voter, if this node is the leader.
-    pub fn pass_lead(&mut self) {
+    pub(crate) fn pass_lead(&mut self) {
         self.inbox.push_back(TableThreadInput::PassLead);
         self.drain();
     }
 
     /// Proposes the newest table version. Returns `true` when the table has it.
-    pub fn finalize(&mut self) -> bool {
+    pub(crate) fn finalize(&mut self) -> bool {
         let is_done = self.replica().table().version() == COMMAND_VERSION;
         if !is_done {
             self.propose(Raise { version: COMMAND_VERSION });

@@ -22,7 +22,7 @@ const REPEAT_TICKS: u64 = 25;
 
 impl Process {
     /// Makes a random session's actor panic. Returns a description, or `None` if this process has no session.
-    pub fn panic_a_session(&mut self, rng: &mut SimRng) -> Option<String> {
+    pub(crate) fn panic_a_session(&mut self, rng: &mut SimRng) -> Option<String> {
         let ids = rng.pick(&self.runtime.sessions().collect::<Vec<_>>())?;
         self.panic_session(ids);
         Some(format!("session {}/{} panics", ids.0, ids.1))
@@ -39,7 +39,7 @@ impl Process {
     }
 
     /// Injects a random panic or request. Returns a description, or `None` if there is no session.
-    pub fn inject_panic_or_coa(&mut self, rng: &mut SimRng) -> Option<String> {
+    pub(crate) fn inject_panic_or_coa(&mut self, rng: &mut SimRng) -> Option<String> {
         let shared = self.runtime.shared.clone();
         let own: Vec<_> = self.runtime.sessions().collect();
         self.mark_lines(rng, &own);
@@ -77,18 +77,18 @@ impl Process {
     }
 
     /// The session that gets the packets for an address, and whether the pools consider the address to be in use.
-    pub fn use_of(&self, address: Ipv4Addr) -> (Option<SessionIds>, bool) {
+    pub(crate) fn use_of(&self, address: Ipv4Addr) -> (Option<SessionIds>, bool) {
         let pools = self.runtime.shared.subscribers.pools.lock().expect("not poisoned");
         (self.route(VrfId::DEFAULT, address), pools.default.claimant(address).is_some())
     }
 
     /// The number of CoA and Disconnect requests that this process has not answered.
-    pub fn pending_coa_requests(&self) -> usize {
+    pub(crate) fn pending_coa_requests(&self) -> usize {
         self.commands.len()
     }
 
     /// Returns an open session that this node owns but runs no PPP state machine for, which is a bug.
-    pub fn unattended_session(&self) -> Option<SessionIds> {
+    pub(crate) fn unattended_session(&self) -> Option<SessionIds> {
         let mut online = self.online().into_iter().map(|(ids, _)| ids);
         online.find(|ids| self.owns(ids.0.group()) && !self.runtime.has_core(*ids))
     }

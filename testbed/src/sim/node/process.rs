@@ -215,11 +215,11 @@ impl Process {
     }
 
     /// Returns the boot number, which distinguishes the successive processes of a node.
-    pub fn boot(&self) -> u64 {
+    pub(crate) fn boot(&self) -> u64 {
         self.boot
     }
 
-    pub fn take_out(&mut self) -> Vec<ProcessOutput> {
+    pub(crate) fn take_out(&mut self) -> Vec<ProcessOutput> {
         std::mem::take(&mut self.out)
     }
 
@@ -230,7 +230,7 @@ impl Process {
     }
 
     /// Runs the periodic work. Ticks are at least 10 ms apart.
-    pub fn on_tick(&mut self, routes: SimulatedRoutingState) {
+    pub(crate) fn on_tick(&mut self, routes: SimulatedRoutingState) {
         self.ticks += 1;
         self.inbox.push_back(TableThreadInput::Tick);
         self.poll_reachability(routes);
@@ -251,7 +251,7 @@ impl Process {
     }
 
     /// Processes a datagram from a LAC.
-    pub fn on_datagram(&mut self, from: SocketAddr, octets: Vec<u8>) {
+    pub(crate) fn on_datagram(&mut self, from: SocketAddr, octets: Vec<u8>) {
         self.relay_budget.note_datagram(&octets);
         self.runtime.handle_datagram(from, octets);
         self.drain();

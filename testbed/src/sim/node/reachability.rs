@@ -21,7 +21,7 @@ const CORE: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4));
 
 /// The routing state that the node's kernel and BIRD would report.
 #[derive(Clone, Copy, Debug)]
-pub struct SimulatedRoutingState {
+pub(crate) struct SimulatedRoutingState {
     pub lacs: Found,
     pub core: Found,
     /// No router is down.
@@ -84,13 +84,13 @@ impl Process {
 
     /// Returns how long after its start the process had no LAC addresses to check. `None` if it still has
     /// none.
-    pub fn time_to_first_lac(&self) -> Option<Duration> {
+    pub(crate) fn time_to_first_lac(&self) -> Option<Duration> {
         self.watch.time_to_first_lac
     }
 
     /// Returns the preference of the node's route announcement. `None` if it announces nothing, for example
     /// until it has caught up.
-    pub fn route_preference(&self) -> Option<AnnouncementLevel> {
+    pub(crate) fn route_preference(&self) -> Option<AnnouncementLevel> {
         if !self.runtime.has_groups() || self.witnesses.contains(&self.node()) {
             return None;
         }

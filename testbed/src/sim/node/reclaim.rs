@@ -18,7 +18,7 @@ pub(super) struct GroupReclaimTask(TunnelGroupReclaimer, Option<(Duration, Vec<u
 
 impl Process {
     /// Tells this process that an operator has drained its node.
-    pub fn note_drained(&mut self) {
+    pub(crate) fn note_drained(&mut self) {
         for GroupReclaimTask(reclaim, _) in self.reclaims.iter_mut().flatten() {
             reclaim.handle_drain(self.now, || true);
         }

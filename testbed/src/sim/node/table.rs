@@ -83,12 +83,12 @@ impl Process {
     }
 
     /// Whether the table's thread has paused within a round, so that the forwarding table may lag behind.
-    pub fn is_in_round(&self) -> bool {
+    pub(crate) fn is_in_round(&self) -> bool {
         self.busy
     }
 
     /// Resumes the table's thread after a disk wait or a pause.
-    pub fn on_resume(&mut self) {
+    pub(crate) fn on_resume(&mut self) {
         self.busy = false;
         // As in the daemon, Raft is served between two time slices.
         if !std::mem::take(&mut self.has_used_cpu) {

@@ -15,7 +15,7 @@ use super::process::Process;
 use crate::sim::rng::SimRng;
 use crate::sim::setup::SimulationParams;
 
-pub const TRUNK: &str = "trunk";
+pub(crate) const TRUNK: &str = "trunk";
 
 /// Duration of one trunk failure.
 const PERIOD: Duration = Duration::from_secs(15);
@@ -26,7 +26,7 @@ const POLL_TICKS: u64 = 10;
 /// Schedule of trunk failures. At most one node's trunk is unplugged at a time, and only during the fault
 /// phase.
 #[derive(Clone, Copy, Debug)]
-pub struct TrunkFailureSchedule {
+pub(crate) struct TrunkFailureSchedule {
     seed: u64,
     nodes: u64,
     until: Duration,
@@ -34,7 +34,7 @@ pub struct TrunkFailureSchedule {
 }
 
 impl TrunkFailureSchedule {
-    pub fn of(setup: &SimulationParams) -> Self {
+    pub(crate) fn of(setup: &SimulationParams) -> Self {
         Self {
             seed: setup.seed,
             nodes: setup.nodes,
@@ -43,7 +43,7 @@ impl TrunkFailureSchedule {
         }
     }
 
-    pub fn is_unplugged(self, node: u64, at: Duration) -> bool {
+    pub(crate) fn is_unplugged(self, node: u64, at: Duration) -> bool {
         let period = at.as_secs() / PERIOD.as_secs();
         at < self.until && SimRng::new(self.seed, 13 | period << 32).below(2 * self.nodes) + 1 == node
     }

@@ -27,7 +27,7 @@ pub enum NodeMessage {
 
 impl NodeMessage {
     /// Whether it goes over a connection, which loses nothing while it lasts.
-    pub fn is_stream(&self) -> bool {
+    pub(crate) fn is_stream(&self) -> bool {
         !matches!(self, Self::Probe(_) | Self::Passed(_) | Self::RaftCopy(_) | Self::Refused)
     }
 

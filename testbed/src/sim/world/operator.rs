@@ -42,20 +42,20 @@ impl World {
     }
 
     /// Returns the members that may be removed: all voters except the witness.
-    pub fn removable(&self) -> Vec<u64> {
+    pub(crate) fn removable(&self) -> Vec<u64> {
         let voters = self.members().voters.into_iter();
         voters.map(|id| id.get()).filter(|id| self.setup.witness != Some(*id)).collect()
     }
 
-    pub fn has_short_crashes(&self) -> bool {
+    pub(crate) fn has_short_crashes(&self) -> bool {
         self.setup.brief_crashes
     }
 
-    pub fn has_link_faults(&self) -> bool {
+    pub(crate) fn has_link_faults(&self) -> bool {
         self.setup.link_faults
     }
 
-    pub fn has_membership_changes(&self) -> bool {
+    pub(crate) fn has_membership_changes(&self) -> bool {
         self.setup.reconfigured
     }
 
@@ -70,7 +70,7 @@ impl World {
     }
 
     /// The id that a new machine gets.
-    pub fn next_node(&self) -> u64 {
+    pub(crate) fn next_node(&self) -> u64 {
         self.machines.keys().max().map_or(1, |id| id + 1)
     }
 

@@ -51,7 +51,7 @@ pub(super) struct OutageState {
 
 impl World {
     /// Whether ride-through must keep this tunnel alive in the present outage.
-    pub fn protects(&self, tunnel: TunnelId) -> bool {
+    pub(crate) fn protects(&self, tunnel: TunnelId) -> bool {
         // A shard that panics cannot restart while a stalled disk blocks the session table's thread, so no
         // tunnel is guaranteed then.
         let restarts = self.metrics.get(Counter::ArbiterRestarts);

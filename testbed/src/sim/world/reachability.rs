@@ -63,7 +63,7 @@ impl World {
     }
 
     /// Returns whether a node can own tunnel groups: it is running, not retired and not a vote-only witness.
-    pub fn may_own(&self, machine: &Machine) -> bool {
+    pub(crate) fn may_own(&self, machine: &Machine) -> bool {
         machine.running().is_some() && !machine.is_retired() && self.setup.witness != Some(machine.id())
     }
 
@@ -85,7 +85,7 @@ impl World {
     }
 
     /// Returns whether the routes of all links have been present for `ROUTE_STABLE_TIME`.
-    pub fn has_all_links(&self) -> bool {
+    pub(crate) fn has_all_links(&self) -> bool {
         self.links.restored_at() + ROUTE_STABLE_TIME < self.now
     }
 
@@ -96,14 +96,14 @@ impl World {
     }
 
     /// Returns since when a node has had routes to both the LACs and the core. `None` if one is missing.
-    pub fn has_both_routes_since(&self, node: u64) -> Option<Duration> {
+    pub(crate) fn has_both_routes_since(&self, node: u64) -> Option<Duration> {
         let ends = self.gaps(node).map(|gap| gap.until);
         Some(ends.max().unwrap_or_default()).filter(|end| *end <= self.now)
     }
 
     /// Returns the time from which a node's process should have detected a missing route. The time may be in
     /// the future.
-    pub fn route_missing_since(&self, machine: &Machine) -> Option<Duration> {
+    pub(crate) fn route_missing_since(&self, machine: &Machine) -> Option<Duration> {
         let known = [UplinkNetwork::Lacs, UplinkNetwork::Core].into_iter().filter_map(|side| {
             let gap = self.links.last_gap(self.now, machine.id(), side)?;
             let is_old = self.started_without_route(machine, side)?;
@@ -136,7 +136,7 @@ impl World {
 
     /// Returns since when two nodes have run without a pause and been connected by both streams and
     /// datagrams. `None` if one is not running.
-    pub fn connected_since(&self, one: u64, other: u64) -> Option<Duration> {
+    pub(crate) fn connected_since(&self, one: u64, other: u64) -> Option<Duration> {
         let steady = |node| self.machines.get(&node)?.steady_since();
         let network = self.network.restored_at(NetworkHost::Node(one), NetworkHost::Node(other));
         Some(network.max(steady(one)?).max(steady(other)?))
@@ -146,7 +146,7 @@ impl World {
     /// information is up to `late` old. The worst case applies when the node loses groups, and the best when
     /// it gains groups. A route that was missing for more than `missed` is trusted only after it has been
     /// back for `back`.
-    pub fn reachability_bounds(
+    pub(crate) fn reachability_bounds(
         &self,
         node: u64,
         late: Duration,

@@ -21,7 +21,7 @@ const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
 impl World {
     /// Adapts a time limit to a longer failure timeout, and to TCP's retransmissions between the nodes.
-    pub fn scaled(&self, limit: Duration) -> Duration {
+    pub(crate) fn scaled(&self, limit: Duration) -> Duration {
         let timeouts = self.machines().filter_map(Machine::process).map(Process::failure_timeout);
         let timeout = timeouts.fold(
             self.furthest_table().map_or(Timers::TIMEOUT_MIN, |it| it.timers().timeout()),
@@ -32,7 +32,7 @@ impl World {
     }
 
     /// Whether a node is dead or paused, or exchanges no heartbeats with any other.
-    pub fn is_out(&self, node: u64) -> bool {
+    pub(crate) fn is_out(&self, node: u64) -> bool {
         let is_cut =
             |other| self.network.is_cut(self.now, node, other) || self.network.is_cut(self.now, other, node);
         let mut others =

@@ -12,7 +12,7 @@ use super::fixture::{self, LNS, Node, POOL, dial, initiate, ping, wait_online};
 
 const NODES: u8 = 3;
 
-pub fn ipsec_address_fails_over(image: &Image) -> Result<()> {
+pub(crate) fn ipsec_address_fails_over(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let mut nodes = start_cluster(&lab, image)?;
     let holder = nodes.remove(find_holder(&nodes)?);

@@ -7,10 +7,10 @@ use holdfast_lab::guest::Guest;
 use super::fixture::KEY;
 
 /// Rekeys ESP after 10 s and IKE after 17 s. The margin keeps an SA from expiring on a busy machine.
-pub const SHORT_LIFETIMES: &str = "salifetime=70s ikelifetime=77s rekeymargin=60s rekeyfuzz=0%";
+pub(crate) const SHORT_LIFETIMES: &str = "salifetime=70s ikelifetime=77s rekeymargin=60s rekeyfuzz=0%";
 
 /// Starts pluto without a connection.
-pub fn start(guest: &Guest) -> Result<()> {
+pub(super) fn start(guest: &Guest) -> Result<()> {
     guest
         .check(&format!(
             "set -e; echo /usr/bin/modprobe >/proc/sys/kernel/modprobe; modprobe -a xfrm_user esp4
@@ -24,18 +24,18 @@ pub fn start(guest: &Guest) -> Result<()> {
 }
 
 /// Adds or replaces the only connection. Spaces separate its `settings`.
-pub fn load(guest: &Guest, settings: &str) -> Result<()> {
+pub(super) fn load(guest: &Guest, settings: &str) -> Result<()> {
     let settings = format!("authby=secret leftupdown=/bin/true {settings}").replace(' ', "\n ");
     guest.write("ipsec.conf", &format!("config setup\n dnssec-enable=no\nconn peer\n {settings}\n"))?;
     guest.check("/usr/libexec/ipsec/addconn --config /share/ipsec.conf peer").map(drop)
 }
 
-pub fn initiate(guest: &Guest) -> Result<()> {
+pub(super) fn initiate(guest: &Guest) -> Result<()> {
     guest.check("/usr/libexec/ipsec/whack --name peer --initiate").map(drop)
 }
 
 /// Rekeys the IKE SA or the ESP SA of an IKEv2 connection.
-pub fn rekey(guest: &Guest, is_ike: bool) -> Result<()> {
+pub(crate) fn rekey(guest: &Guest, is_ike: bool) -> Result<()> {
     let kind = match (is_ike, DebianRelease::host()) {
         (true, _) => "ike",
         // Libreswan 5 renamed the option.

@@ -23,17 +23,17 @@ const MIKROTIK: IkeAndEspProposals = IkeAndEspProposals(1, "aes128-sha1-modp2048
 const MIKROTIK_ADJUSTED: IkeAndEspProposals = IkeAndEspProposals(1, MIKROTIK.1, "aes256-sha1-modp2048");
 
 /// The states of an IKE SA and of an ESP SA that are in use.
-pub const IKE: &str = "ESTABLISHED";
+pub(crate) const IKE: &str = "ESTABLISHED";
 const ESP: &str = "INSTALLED";
 
-pub fn desktops(image: &Image) -> Result<()> {
+pub(crate) fn desktops(image: &Image) -> Result<()> {
     with_node(image, |lab, node| {
         let [guest, _] = strongswan_clients(lab, image, node, [WINDOWS, MACOS])?;
         expires(node, &guest)
     })
 }
 
-pub fn with_pfs(image: &Image) -> Result<()> {
+pub(crate) fn with_pfs(image: &Image) -> Result<()> {
     with_node(image, |lab, node| {
         let [guest, _] = strongswan_clients(lab, image, node, [MIKROTIK_ADJUSTED, IKEV2_PFS])?;
         guest.check("swanctl --terminate --ike l2tp")?;
@@ -46,7 +46,7 @@ pub fn with_pfs(image: &Image) -> Result<()> {
 
 /// Tests rekeys by Libreswan clients. Libreswan has no command to rekey IKEv1, so short lifetimes trigger the
 /// rekeys.
-pub fn libreswan_clients(image: &Image) -> Result<()> {
+pub(crate) fn libreswan_clients(image: &Image) -> Result<()> {
     with_node(image, |lab, node| {
         fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
         for (user, ikev2) in [("ada", "no"), ("bob", "yes")] {
@@ -72,7 +72,7 @@ pub fn libreswan_clients(image: &Image) -> Result<()> {
 }
 
 /// Has the charon of `initiator` rekey IKE and ESP twice each.
-pub fn twice(node: &Node, initiator: &Guest, traffic: impl Fn() -> Result<()>) -> Result<()> {
+pub(super) fn twice(node: &Node, initiator: &Guest, traffic: impl Fn() -> Result<()>) -> Result<()> {
     let rekey = |state: &str| {
         let kind = if state == IKE { "ike" } else { "child" };
         let id = newest_sa_id(initiator, state)?;
@@ -83,7 +83,7 @@ pub fn twice(node: &Node, initiator: &Guest, traffic: impl Fn() -> Result<()>) -
 
 /// Waits for two new IKE SAs and two new ESP SAs, and checks the traffic after each. `start` triggers each
 /// rekey, and is called with `IKE` or `ESP`.
-pub fn through_rekeys(
+pub(crate) fn through_rekeys(
     node: &Node,
     start: impl Fn(&str) -> Result<()>,
     traffic: impl Fn() -> Result<()>,
@@ -104,7 +104,7 @@ pub fn through_rekeys(
 }
 
 /// Checks that the node has scheduled an expiry but no rekey, and that its SAs have the large replay window.
-pub fn expect_node_does_not_rekey(node: &Node) -> Result<()> {
+pub(crate) fn expect_node_does_not_rekey(node: &Node) -> Result<()> {
     let sas = node.guest.check("swanctl --list-sas; ip xfrm state")?;
     let found =
         ["rekeying in", "reauth in", "expires in", "replay_window 1024"].map(|text| sas.contains(text));

@@ -17,13 +17,13 @@ use super::{libreswan, rekey};
 const LAC: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 1);
 const CONNECTION: &str = "holdfast-routed-0";
 
-pub fn one_node(image: &Image) -> Result<()> {
+pub(crate) fn one_node(image: &Image) -> Result<()> {
     with_carrier(image, run_scenario)
 }
 
 /// Tests rekeys with a Libreswan gateway: first the node initiates them, then the gateway. The gateway uses
 /// IPsec policies instead of a VTI.
-pub fn libreswan_gateway(image: &Image) -> Result<()> {
+pub(crate) fn libreswan_gateway(image: &Image) -> Result<()> {
     with_carrier(image, |lab, node, carrier| {
         node.start()?;
         let (own, gateway) = (node.guest.address, carrier.address);

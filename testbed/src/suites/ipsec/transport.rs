@@ -21,12 +21,12 @@ const HOME_ROUTER: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
 /// SPI of an unrelated service's SA to the clients' NAT address.
 const FOREIGN_SPI: &str = "0x0000f00d";
 
-pub fn one_node(image: &Image) -> Result<()> {
+pub(crate) fn one_node(image: &Image) -> Result<()> {
     with_node(image, |lab, node| run_scenario(lab, image, node))
 }
 
 /// Runs a test with a started node and a NAT, and then checks what the node has sent.
-pub fn with_node(image: &Image, test: impl FnOnce(&Lab, &Node) -> Result<()>) -> Result<()> {
+pub(crate) fn with_node(image: &Image, test: impl FnOnce(&Lab, &Node) -> Result<()>) -> Result<()> {
     let lab = Lab::build(image)?;
     let node = Node::boot(&lab, image, 1, PROFILE)?;
     node.route_here(&lab, LNS)?;
@@ -141,7 +141,7 @@ fn start_nat(lab: &Lab) -> Result<()> {
 }
 
 /// Boots a guest behind the NAT.
-pub fn boot_behind_nat(lab: &Lab, image: &Image, host: u8) -> Result<Guest> {
+pub(crate) fn boot_behind_nat(lab: &Lab, image: &Image, host: u8) -> Result<Guest> {
     let mut guest = fixture::boot(lab, image)?;
     let [a, b, c, _] = HOME_ROUTER.octets();
     guest.take_address(Ipv4Addr::new(a, b, c, host))?;

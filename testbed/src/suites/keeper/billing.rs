@@ -16,7 +16,7 @@ const COUNTERS: [&str; 4] =
     ["Acct-Input-Packets", "Acct-Input-Octets", "Acct-Output-Packets", "Acct-Output-Octets"];
 
 /// Checks that each Stop matches the delivered traffic exactly, after a kill and a restart under load.
-pub fn stops_match_traffic(program: &Path) -> Result<()> {
+pub(crate) fn stops_match_traffic(program: &Path) -> Result<()> {
     let bed = build_topology()?;
     let users = format!("{USER} Cleartext-Password := \"{USER}\"\n");
     let radius = FreeRadius::start_in(&bed.server, &users)?;

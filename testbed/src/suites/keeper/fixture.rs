@@ -21,7 +21,7 @@ use crate::bench::forwarding::sessions::{EstablishedSessions, SessionLayout};
 use crate::bench::forwarding::topology::{BenchTopology, CORE, LACS, SERVER};
 
 /// A destination near a router's address, so that the fast path passes its packets to the daemon.
-pub const SLOW_PATH_TARGET: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 50), PORT);
+pub(crate) const SLOW_PATH_TARGET: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 50), PORT);
 /// Queues per interface. Real NICs have several too.
 const QUEUES: u8 = 4;
 /// Shorter than the time for which the fast path outlives the daemon, so that a test that expects an explicit
@@ -30,20 +30,20 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Controls and inspects a daemon in the server namespace.
 #[derive(Debug)]
-pub struct Node<'a> {
+pub(super) struct Node<'a> {
     pub inner: NodeUnderTest,
     pub bed: &'a BenchTopology,
 }
 
 #[derive(Debug)]
-pub struct KeeperFixture<'a> {
+pub(crate) struct KeeperFixture<'a> {
     pub node: Node<'a>,
     pub stream: PacketStream,
     sessions: EstablishedSessions,
 }
 
 /// Builds the namespaces. GRO makes the veth peers use NAPI polling, as real NICs do.
-pub fn build_topology() -> Result<BenchTopology> {
+pub(crate) fn build_topology() -> Result<BenchTopology> {
     let bed = BenchTopology::build(QUEUES)?;
     for far in [&bed.lac, &bed.core] {
         far.offload("eth0", "gro on")?;
@@ -54,20 +54,24 @@ pub fn build_topology() -> Result<BenchTopology> {
 }
 
 /// Returns the settings of the node that the LACs dial.
-pub fn settings() -> Settings {
+pub(super) fn settings() -> Settings {
     Settings { shards: 2, tun: "always", listen: Some(SERVER.into()), ..Settings::default() }
 }
 
-pub fn wait_for(what: &str, condition: impl FnMut() -> Result<bool>) -> Result<()> {
+pub(crate) fn wait_for(what: &str, condition: impl FnMut() -> Result<bool>) -> Result<()> {
     wait_within(TIMEOUT, what, condition)
 }
 
-pub fn wait_within(limit: Duration, what: &str, condition: impl FnMut() -> Result<bool>) -> Result<()> {
+pub(crate) fn wait_within(
+    limit: Duration,
+    what: &str,
+    condition: impl FnMut() -> Result<bool>,
+) -> Result<()> {
     wait::wait_until(what, limit, condition)
 }
 
 impl<'a> Node<'a> {
-    pub fn new(bed: &'a BenchTopology, program: &Path, settings: Settings) -> Result<Self> {
+    pub(super) fn new(bed: &'a BenchTopology, program: &Path, settings: Settings) -> Result<Self> {
         let launcher = bed.server.launcher();
         let own = NodeUnderTest::with(program, &Settings { launcher, ..settings });
         let mut node = Self { inner: own.map_err(|source| Error::io("configuration", source))?, bed };
@@ -75,19 +79,19 @@ impl<'a> Node<'a> {
     }
 
     /// Starts the node and waits until the keeper holds its fast path.
-    pub fn start(&mut self) -> Result<()> {
+    pub(super) fn start(&mut self) -> Result<()> {
         self.inner.spawn()?;
         self.wait_for_keeper()
     }
 
-    pub fn wait_for_keeper(&self) -> Result<()> {
+    pub(crate) fn wait_for_keeper(&self) -> Result<()> {
         wait_for("two NICs and a keeper", || {
             let fast = self.inner.status().ok().and_then(|status| status.fast_path);
             Ok(fast.is_some_and(|fast| fast.interfaces.len() == 2 && fast.linger_s > 0))
         })
     }
 
-    pub fn configure(&self, before: &str, after: &str) -> Result<()> {
+    pub(super) fn configure(&self, before: &str, after: &str) -> Result<()> {
         let failed = |source| Error::io(self.inner.config_file(), source);
         let text = fs::read_to_string(self.inner.config_file()).map_err(failed)?;
         expect_that(text.contains(before), || format!("the configuration has no {before}"))?;
@@ -95,15 +99,15 @@ impl<'a> Node<'a> {
     }
 
     /// Runs a `holdfast` command with this node's configuration.
-    pub fn command_with_config(&self, words: &str) -> Result<String> {
+    pub(crate) fn command_with_config(&self, words: &str) -> Result<String> {
         self.command(&format!("{words} --config {}", self.inner.config_file().display()))
     }
 
-    pub fn command(&self, words: &str) -> Result<String> {
+    pub(super) fn command(&self, words: &str) -> Result<String> {
         run(self.bed.server.command(&self.inner.program).args(words.split(' ')))
     }
 
-    pub fn keeper(&self) -> Result<Option<Pid>> {
+    pub(crate) fn keeper(&self) -> Result<Option<Pid>> {
         let pids = self.bed.server.ip(&format!("netns pids {}", self.bed.server.name()))?;
         let is_keeper =
             |pid: &&str| fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"lns-keeper\n");
@@ -111,7 +115,7 @@ impl<'a> Node<'a> {
     }
 
     /// Waits until the keeper, the XDP programs, the TUN interface and the sockets are gone.
-    pub fn wait_until_gone(&self) -> Result<()> {
+    pub(crate) fn wait_until_gone(&self) -> Result<()> {
         wait_for("the keeper, XDP programs, TUN and sockets to disappear", || {
             let links = self.bed.server.ip("link")?;
             let is_free = self.bed.server.enter(|| std::net::UdpSocket::bind(SERVER).is_ok())?;
@@ -120,14 +124,14 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the number of ICMP Destination Unreachable messages that the host has sent.
-    pub fn unreachables_sent(&self) -> Result<String> {
+    pub(crate) fn unreachables_sent(&self) -> Result<String> {
         let counted = run(self.bed.server.command("nstat").args(["-asz", "IcmpOutDestUnreachs"]))?;
         let number = counted.split_whitespace().nth(2).map(str::to_owned);
         number.ok_or_else(|| Error::unmet(format!("unexpected nstat output: {counted}")))
     }
 
     /// Returns the number of packets that this process has dropped for `reason`.
-    pub fn drops(&self, reason: &str) -> Result<u64> {
+    pub(crate) fn drops(&self, reason: &str) -> Result<u64> {
         let status = self.inner.status()?;
         Ok(node_api::drops(&status, reason))
     }
@@ -135,7 +139,7 @@ impl<'a> Node<'a> {
 
 impl<'a> KeeperFixture<'a> {
     /// Connects `count` subscribers and runs `scenario`. Errors include the end of the node's log.
-    pub fn run_scenario(
+    pub(crate) fn run_scenario(
         node: Node<'a>,
         count: u32,
         scenario: impl FnOnce(&mut Self) -> Result<()>,
@@ -150,7 +154,7 @@ impl<'a> KeeperFixture<'a> {
     }
 
     /// Waits until packets are forwarded. This also fills the kernel's neighbour table.
-    pub fn wait_for_packets(&mut self) -> Result<()> {
+    pub(crate) fn wait_for_packets(&mut self) -> Result<()> {
         self.node.wait_for_keeper()?;
         wait_for("packets to pass", || Ok(self.stream.round()))?;
         self.stream.take_counts();
@@ -158,7 +162,7 @@ impl<'a> KeeperFixture<'a> {
     }
 
     /// Runs `action` on the node under traffic, and checks that every packet arrives exactly once.
-    pub fn without_loss(
+    pub(crate) fn without_loss(
         &mut self,
         what: &str,
         action: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
@@ -174,7 +178,7 @@ impl<'a> KeeperFixture<'a> {
     }
 
     /// Runs `action` on the node, and calls `send` repeatedly until it has finished.
-    pub fn under_load(
+    pub(crate) fn under_load(
         &mut self,
         send: impl Fn(&mut PacketStream),
         action: impl FnOnce(&mut Node<'_>) -> Result<()> + Send,
@@ -190,7 +194,7 @@ impl<'a> KeeperFixture<'a> {
     }
 
     /// Waits until the node no longer forwards packets.
-    pub fn wait_for_silence(&mut self, after: &str) -> Result<()> {
+    pub(crate) fn wait_for_silence(&mut self, after: &str) -> Result<()> {
         wait_for(&format!("the end of forwarding after {after}"), || {
             self.stream.round();
             Ok(self.stream.take_counts().arrived == 0)
@@ -198,7 +202,7 @@ impl<'a> KeeperFixture<'a> {
     }
 
     /// Checks that no session was lost, and that each session's counters match the delivered traffic exactly.
-    pub fn expect_exact_counters(&mut self) -> Result<()> {
+    pub(crate) fn expect_exact_counters(&mut self) -> Result<()> {
         let lost = self.sessions.lost()?;
         expect_that(lost == 0, || format!("{lost} sessions were lost"))?;
         let listed = self.node.inner.sessions()?;

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::FEW_SESSIONS;
 use super::fixture::{KeeperFixture, Node, build_topology, settings, wait_for};
 
-pub fn forwards_after_kill(program: &Path) -> Result<()> {
+pub(crate) fn forwards_after_kill(program: &Path) -> Result<()> {
     let (_dir, keys) = keys(program)?;
     let bed = build_topology()?;
     let mut other = Node::new(&bed, program, member(2, &keys, Settings::default()))?;
@@ -47,7 +47,7 @@ pub fn forwards_after_kill(program: &Path) -> Result<()> {
 
 /// Checks that a removed member, which may no longer forward on the fast path, leaves none behind when it is
 /// killed.
-pub fn removed(program: &Path) -> Result<()> {
+pub(super) fn removed(program: &Path) -> Result<()> {
     let (_dir, keys) = keys(program)?;
     let bed = build_topology()?;
     let other = Node::new(&bed, program, member(2, &keys, Settings::default()))?;

@@ -20,14 +20,14 @@ const ROUND: usize = 32;
 /// How long to wait for a round's packets. Late packets are still counted.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(300);
 const PAUSE: Duration = Duration::from_millis(1);
-pub const PORT: u16 = 4000;
+pub(crate) const PORT: u16 = 4000;
 const BUFFER: usize = 16 << 20;
 const UP: usize = 0;
 const DOWN: usize = 1;
 
 /// Sends the test packets and tracks the arrival of each.
 #[derive(Debug)]
-pub struct PacketStream {
+pub(crate) struct PacketStream {
     pub subscribers: Vec<Subscriber>,
     /// Delivered traffic of each subscriber: upstream packets and bytes, then downstream packets and bytes.
     pub moved: Vec<[u64; 4]>,
@@ -40,7 +40,7 @@ pub struct PacketStream {
 
 /// Packet counts, summed over both directions.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct DeliveryCounts {
+pub(crate) struct DeliveryCounts {
     pub sent: u64,
     pub arrived: u64,
     pub duplicated: u64,
@@ -49,7 +49,7 @@ pub struct DeliveryCounts {
 }
 
 impl PacketStream {
-    pub fn open(bed: &BenchTopology, sessions: &EstablishedSessions) -> Result<Self> {
+    pub(super) fn open(bed: &BenchTopology, sessions: &EstablishedSessions) -> Result<Self> {
         let core = bed.core.enter(|| UdpSocket::bind(("0.0.0.0", PORT)))?;
         let opened = core.and_then(|core| Self::over(core, sessions));
         opened.map_err(|source| Error::io("the sockets of the load", source))
@@ -75,13 +75,13 @@ impl PacketStream {
     }
 
     /// Sends one round of packets over the fast path. Returns whether all arrived.
-    pub fn round(&mut self) -> bool {
+    pub(crate) fn round(&mut self) -> bool {
         self.round_to(SocketAddrV4::new(PROBE_TARGET, PORT))
     }
 
     /// Sends one round with `host`, an address of the core, as the upstream destination. Returns whether all
     /// packets arrived.
-    pub fn round_to(&mut self, host: SocketAddrV4) -> bool {
+    pub(crate) fn round_to(&mut self, host: SocketAddrV4) -> bool {
         let first = self.arrived.len();
         (0..ROUND).for_each(|_| self.send(host));
         let until = Instant::now() + ROUND_TIMEOUT;
@@ -97,14 +97,14 @@ impl PacketStream {
     }
 
     /// Sends one round without waiting for the packets.
-    pub fn burst_to(&mut self, host: SocketAddrV4) {
+    pub(crate) fn burst_to(&mut self, host: SocketAddrV4) {
         (0..ROUND).for_each(|_| self.send(host));
         sleep(PAUSE);
         self.receive();
     }
 
     /// Returns the counts since the previous call.
-    pub fn take_counts(&mut self) -> DeliveryCounts {
+    pub(crate) fn take_counts(&mut self) -> DeliveryCounts {
         self.receive();
         std::mem::take(&mut self.tally)
     }
@@ -160,7 +160,7 @@ impl PacketStream {
 }
 
 impl DeliveryCounts {
-    pub fn is_faultless(&self) -> bool {
+    pub(crate) fn is_faultless(&self) -> bool {
         self.sent > 0 && (self.arrived, self.duplicated, self.misrouted) == (self.sent, 0, 0)
     }
 }

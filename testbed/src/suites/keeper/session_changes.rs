@@ -18,7 +18,7 @@ const COA: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST
 const CHANGED: usize = 10;
 const RATES: [u64; 2] = [1_000_000_000, 2_000_000_000];
 
-pub fn under_load(program: &Path) -> Result<()> {
+pub(crate) fn under_load(program: &Path) -> Result<()> {
     let bed = build_topology()?;
     let sections = format!(
         "[history]\ntrace_packets = true\n[coa]\nlisten = [\"{COA}\"]\n[[coa_client]]\naddress = \"{}\"\nsecret = \"{SECRET}\"\n",

@@ -27,7 +27,7 @@ const STARTUP_KILLS: u32 = 6;
 const OTHER_POOL: &str = "172.20.0.0/24";
 
 /// Checks that kills, restarts and an upgrade to the binary `next` lose no packets.
-pub fn restarts(program: &Path, next: &Path, sessions: u32, seed: u64) -> Result<()> {
+pub(crate) fn restarts(program: &Path, next: &Path, sessions: u32, seed: u64) -> Result<()> {
     let bed = build_topology()?;
     KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, sessions, |fixture| {
         let refusals = fixture.node.unreachables_sent()?;
@@ -58,7 +58,7 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32, seed: u64) -> Result
 }
 
 /// Checks that each release takes over the other's fast path and counters, with the keeper of either.
-pub fn upgrade_and_rollback(previous: &Path, current: &Path) -> Result<()> {
+pub(crate) fn upgrade_and_rollback(previous: &Path, current: &Path) -> Result<()> {
     for (first, second) in [(previous, current), (current, previous)] {
         let bed = build_topology()?;
         // Only a table that the previous release has created allows a rollback.
@@ -138,7 +138,7 @@ fn expect_route(node: &Node<'_>, which: &str, present: bool) -> Result<()> {
 }
 
 /// Checks that restarts withdraw only stale routes from the routing table that BIRD announces.
-pub fn routes_stay_announced(program: &Path) -> Result<()> {
+pub(crate) fn routes_stay_announced(program: &Path) -> Result<()> {
     let bed = build_topology()?;
     let sections = format!("[anycast]\naddresses = [\"{}\"]\n", SERVER.ip());
     KeeperFixture::run_scenario(
@@ -174,7 +174,7 @@ pub fn routes_stay_announced(program: &Path) -> Result<()> {
 }
 
 /// Checks that subscribers cannot reach a protected router while the daemon is down or starting.
-pub fn protection_survives_restart(program: &Path) -> Result<()> {
+pub(crate) fn protection_survives_restart(program: &Path) -> Result<()> {
     let bed = build_topology()?;
     KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, 1000, |fixture| {
         fixture.under_load(
@@ -196,7 +196,7 @@ pub fn protection_survives_restart(program: &Path) -> Result<()> {
 
 /// Checks that the keeper cleans up when the linger time expires, and that traffic forwarded without the
 /// daemon is still counted.
-pub fn linger_expires(program: &Path) -> Result<()> {
+pub(crate) fn linger_expires(program: &Path) -> Result<()> {
     let (bed, tun_lines) = (build_topology()?, "linger = 2\n".to_owned());
     KeeperFixture::run_scenario(
         Node::new(&bed, program, Settings { tun_lines, ..settings() })?,
@@ -212,7 +212,7 @@ pub fn linger_expires(program: &Path) -> Result<()> {
 }
 
 /// Checks that operator commands and incompatible configuration changes release the keeper's resources.
-pub fn resources_are_released(program: &Path) -> Result<()> {
+pub(crate) fn resources_are_released(program: &Path) -> Result<()> {
     let bed = build_topology()?;
     KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, FEW_SESSIONS, |fixture| {
         let refused = fixture.node.command("keeper --end");

@@ -23,7 +23,7 @@ struct ConfigChangeLab {
     nodes: [NodeUnderTest; 2],
 }
 
-pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
+pub(crate) fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
     let (bed, lan) = (NamespacePair::build(program, is_ipv6)?, Namespace::create("lan")?);
     cable(&bed.near, &lan, "trunk", "lan0")?;
     cable(&bed.far, &lan, "trunk", "lan1")?;

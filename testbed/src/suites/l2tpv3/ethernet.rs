@@ -44,7 +44,7 @@ struct EthernetLab {
     radius: FreeRadius,
 }
 
-pub fn between_two_nodes(program: &Path) -> Result<()> {
+pub(crate) fn between_two_nodes(program: &Path) -> Result<()> {
     let (bed, lan) = (NamespacePair::build(program, false)?, Namespace::create("lan")?);
     cable(&bed.near, &lan, "trunk", "lan0")?;
     cable(&bed.far, &lan, "trunk", "lan1")?;

@@ -28,7 +28,7 @@ const SOFTETHER: &str = "declare root|{|declare DDnsClient|{|bool Disabled true|
 const START: &str = "exec 3<\"$1\"; for d in /var/lib /var/log /run; do mount -t tmpfs none $d && mkdir $d/softether || exit; done; \
     cat <&3 >/var/lib/softether/vpn_server.config; exec \"$0\" execsvc";
 
-pub fn tshark(program: &Path) -> Result<()> {
+pub(crate) fn tshark(program: &Path) -> Result<()> {
     let bed = NamespacePair::build(program, false)?;
     let node = bed.start(1, Settings { lac: LAC, ..Settings::default() })?;
     retry(|| run(&mut bed.call(SECRET, "--versions 2")))?;
@@ -56,7 +56,7 @@ fn expect_remarks(capture: &Capture, secret: &str, remark: &str) -> Result<()> {
 }
 
 /// SoftEther offers only Ethernet, so Holdfast must not request a PPP session.
-pub fn softether(program: &Path) -> Result<()> {
+pub(crate) fn softether(program: &Path) -> Result<()> {
     // Debian 13 has no SoftEther.
     let root = DebianRelease::DEBIAN_12.unpacked(&["softether-vpnserver", "softether-common"])?;
     let (bed, file) =

@@ -21,7 +21,7 @@ const MODULES: &[&str] = &[
 
 const TIMEOUT: Duration = Duration::from_secs(900);
 
-pub fn with_sequence_numbers(program: &Path) -> Result<()> {
+pub(crate) fn with_sequence_numbers(program: &Path) -> Result<()> {
     let dir = tempfile::tempdir().map_err(Error::unmet)?;
     let machine = BootFiles::prepare()?.with_program("holdfast", program).with_modules(MODULES);
     let (_, output) = run_captured(&mut machine.script(include_str!("linux.sh"), dir.path())?, TIMEOUT);

@@ -41,7 +41,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Tests ping and TCP through each pseudowire. Each ends on a whole port instead of a VLAN, with a host in
 /// the namespace `lan` behind it.
-pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
+pub(crate) fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
     let (bed, lan) = (NamespacePair::build(program, is_ipv6)?, Namespace::create("lan")?);
     let (mut sections, mut peers) = (String::new(), Vec::new());
     for (number, (keys, options)) in [UDP, if is_ipv6 { KEYED } else { IP }].into_iter().enumerate() {

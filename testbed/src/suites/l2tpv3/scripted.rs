@@ -131,7 +131,7 @@ impl ScriptedV3Lac {
     }
 }
 
-pub fn across_a_restart(program: &Path) -> Result<()> {
+pub(crate) fn across_a_restart(program: &Path) -> Result<()> {
     let bed = NamespacePair::build(program, false)?;
     let mut node = bed.start(
         1,

@@ -25,7 +25,7 @@ const SITES: [(&str, &str); 6] = [
 /// Permits the pings. They go to addresses of the nodes' own hosts, which are protected by default.
 const OPEN: &str = "[protect]\nopen = [\"permit in ip from any to 10.96.0.0/14\"]\n\n";
 
-pub fn between_two_nodes(program: &Path, is_ipv6: bool) -> Result<()> {
+pub(crate) fn between_two_nodes(program: &Path, is_ipv6: bool) -> Result<()> {
     let bed = NamespacePair::build(program, is_ipv6)?;
     let (mut sites, mut users) = (OPEN.to_owned(), OPEN.to_owned());
     for (number, (keys, _)) in SITES.iter().enumerate() {
@@ -134,7 +134,7 @@ fn expect_accepted_messages(nodes: &[NodeUnderTest; 2]) -> Result<()> {
     expect_that(count("control_digest_refused_total")? == 0, || "a digest was refused".to_owned())
 }
 
-pub fn wrong_secret(program: &Path) -> Result<()> {
+pub(crate) fn wrong_secret(program: &Path) -> Result<()> {
     let bed = NamespacePair::build(program, false)?;
     let node = bed.start(1, Settings { lac: LAC, ..Settings::default() })?;
     retry(|| run(&mut bed.call(SECRET, "--versions 3")))?;

@@ -9,12 +9,12 @@ use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use holdfast_lab::topology::Veth;
 
-pub const SECRET: &str = "the first secret";
+pub(crate) const SECRET: &str = "the first secret";
 /// The settings of the answering node's `[[lac]]`.
-pub const LAC: &str = "host_name = \"*\"\nversions = [2, 3]\nsecret = \"the first secret\"";
+pub(super) const LAC: &str = "host_name = \"*\"\nversions = [2, 3]\nsecret = \"the first secret\"";
 
 #[derive(Debug)]
-pub struct NamespacePair {
+pub(crate) struct NamespacePair {
     pub near: Namespace,
     pub far: Namespace,
     /// The addresses of `near` and `far`.
@@ -23,7 +23,7 @@ pub struct NamespacePair {
 }
 
 impl NamespacePair {
-    pub fn build(program: &Path, is_ipv6: bool) -> Result<Self> {
+    pub(crate) fn build(program: &Path, is_ipv6: bool) -> Result<Self> {
         let (near, far) = (Namespace::create("near")?, Namespace::create("far")?);
         let (network, suffix) = if is_ipv6 { ("2001:db8::", "/64 nodad") } else { ("192.0.2.", "/24") };
         let ends = [1, 2].map(|host| format!("{network}{host}").parse::<IpAddr>().expect("an address"));
@@ -33,7 +33,7 @@ impl NamespacePair {
 
     /// Starts a node in `near` (0) or `far` (1). It has three shards, to exercise the steering of packets to
     /// their threads.
-    pub fn start(&self, end: usize, settings: Settings) -> Result<NodeUnderTest> {
+    pub(super) fn start(&self, end: usize, settings: Settings) -> Result<NodeUnderTest> {
         let namespace = [&self.near, &self.far][end];
         let settings = Settings {
             shards: 3,
@@ -46,11 +46,11 @@ impl NamespacePair {
     }
 
     /// `holdfast call` from `near` to `far`. `arguments` are separated by spaces.
-    pub fn call(&self, secret: &str, arguments: &str) -> Command {
+    pub(super) fn call(&self, secret: &str, arguments: &str) -> Command {
         self.call_from(&self.near, secret, arguments)
     }
 
-    pub fn call_from(&self, namespace: &Namespace, secret: &str, arguments: &str) -> Command {
+    pub(crate) fn call_from(&self, namespace: &Namespace, secret: &str, arguments: &str) -> Command {
         let mut call = namespace.command(&self.program);
         call.args(["call", &SocketAddr::new(self.ends[1], 1701).to_string(), "--user", USER])
             .args(arguments.split(' '));
@@ -60,12 +60,12 @@ impl NamespacePair {
 }
 
 /// Everything that a command prints, whether it succeeds or not.
-pub fn printed(mut command: Command) -> Result<String> {
+pub(crate) fn printed(mut command: Command) -> Result<String> {
     let output = command.output().map_err(Error::unmet)?;
     Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
 /// Kills the node with SIGKILL and starts it again.
-pub fn restart(node: &mut NodeUnderTest) -> Result<()> {
+pub(super) fn restart(node: &mut NodeUnderTest) -> Result<()> {
     node.daemon.kill().and_then(|()| node.daemon.start()).map_err(Error::unmet)
 }

@@ -17,7 +17,7 @@ use crate::suites::keeper::wait_for;
 
 /// A node in its own network namespace.
 #[derive(Debug)]
-pub struct Member {
+pub(crate) struct Member {
     pub id: u8,
     pub node: NodeUnderTest,
     pub namespace: Namespace,
@@ -25,7 +25,7 @@ pub struct Member {
 }
 
 impl Member {
-    pub fn new(
+    pub(crate) fn new(
         id: u8,
         namespace: Namespace,
         program: &Path,
@@ -42,7 +42,7 @@ impl Member {
     }
 
     /// Waits for the links and for LACP. The router refuses the connection as soon as it is reachable.
-    pub fn wait_for_router(&self) -> Result<()> {
+    pub(crate) fn wait_for_router(&self) -> Result<()> {
         let is_refused = |network| {
             let connected =
                 TcpStream::connect_timeout(&([10, network, self.id, 1], 9).into(), Duration::from_secs(1));
@@ -52,25 +52,25 @@ impl Member {
     }
 
     /// Runs a `holdfast` command with this node's configuration.
-    pub fn cli(&self, words: &str) -> Result<String> {
+    pub(crate) fn cli(&self, words: &str) -> Result<String> {
         let config = self.node.config_file();
         run(Command::new(&self.node.program).args(words.split(' ')).arg("--config").arg(config))
     }
 
     /// Ends the keeper process, which holds the XDP program while the daemon is down, and so detaches the
     /// program.
-    pub fn end_keeper(&self) -> Result<()> {
+    pub(crate) fn end_keeper(&self) -> Result<()> {
         run(self.namespace.command(&self.node.program).args(["keeper", "--end"])).map(drop)
     }
 
     /// Returns the fast path status, or the default value if the node does not respond.
-    pub fn fast_path(&self) -> FastPathStatus {
+    pub(crate) fn fast_path(&self) -> FastPathStatus {
         let status = self.node.status().ok();
         status.and_then(|status| status.fast_path).unwrap_or_default()
     }
 
     /// Waits until the fast path uses the NICs below `access` and `core`, and the keeper holds it.
-    pub fn wait_for_fast_path(&self) -> Result<()> {
+    pub(crate) fn wait_for_fast_path(&self) -> Result<()> {
         let nics: &[&str] = match self.wiring {
             NicKind::Veth => &["access", "core"],
             NicKind::Igb => &["bond"],
@@ -82,13 +82,13 @@ impl Member {
     }
 
     /// The number of interfaces with an XDP program among those that `ip link show` lists for `which`.
-    pub fn programs(&self, which: &str) -> Result<usize> {
+    pub(crate) fn programs(&self, which: &str) -> Result<usize> {
         Ok(self.namespace.ip(&format!("link show {which}"))?.matches("prog/xdp").count())
     }
 
     /// Returns the number of link resets so far. On igb it is the kernel's count. On veth it is the number of
     /// logged operations that would have reset a real link.
-    pub fn resets(&self) -> Result<usize> {
+    pub(crate) fn resets(&self) -> Result<usize> {
         if self.wiring == NicKind::Veth {
             return Ok(self.log().matches("which resets its link").count());
         }
@@ -98,12 +98,12 @@ impl Member {
     }
 
     /// Whether the table that BIRD would announce has any route.
-    pub fn is_announced(&self) -> Result<bool> {
+    pub(crate) fn is_announced(&self) -> Result<bool> {
         Ok(self.namespace.ip("route show table all")?.contains("table 1701"))
     }
 
     /// The number of tunnel groups that this member owns.
-    pub fn groups(&self) -> Result<u64> {
+    pub(crate) fn groups(&self) -> Result<u64> {
         let status: Value =
             serde_json::from_str(&self.cli("cluster status --json")?).map_err(Error::unmet)?;
         let mut nodes = status["nodes"].as_array().into_iter().flatten();
@@ -112,11 +112,11 @@ impl Member {
     }
 
     /// Moves the default route to `spare`.
-    pub fn use_spare(&self) -> Result<()> {
+    pub(crate) fn use_spare(&self) -> Result<()> {
         self.namespace.ip(&format!("route replace default via 10.3.{}.1", self.id)).map(drop)
     }
 
-    pub fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         self.node.daemon.printed().unwrap_or_default()
     }
 }

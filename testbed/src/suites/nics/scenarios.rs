@@ -26,7 +26,7 @@ struct NicFixture {
 }
 
 /// After the start, no link is reset until a route moves to another NIC.
-pub fn cluster(program: &Path, wiring: NicKind) -> Result<()> {
+pub(super) fn cluster(program: &Path, wiring: NicKind) -> Result<()> {
     let steps: [(&str, ScenarioStepFn); 5] = [
         ("the first call, kill -9 and flushed neighbours", NicFixture::killed_after_first_call),
         ("the last call ends", NicFixture::last_call_ends),
@@ -49,7 +49,7 @@ pub fn cluster(program: &Path, wiring: NicKind) -> Result<()> {
 
 /// Checks a standalone node: with a subscriber online, only a reload attaches the XDP program to another NIC.
 /// Only `keeper --end` detaches it.
-pub fn standalone(program: &Path) -> Result<()> {
+pub(super) fn standalone(program: &Path) -> Result<()> {
     NicFixture::run_scenario(NicTopology::build(program, NicKind::Veth, 1)?, |fixture| {
         fixture.call()?;
         let node = &fixture.bed.members[0];

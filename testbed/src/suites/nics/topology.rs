@@ -25,7 +25,7 @@ use tempfile::TempDir;
 use super::member::Member;
 
 /// Two for the bond and one for `spare`, for each of three members.
-pub const IGB_CABLES: u8 = 9;
+pub(crate) const IGB_CABLES: u8 = 9;
 const ANYCAST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 0, 1);
 const HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 2);
@@ -34,7 +34,7 @@ const NETWORKS: [(&str, u8); 3] = [("access", 1), ("core", 2), ("spare", 3)];
 
 /// What connects the nodes to the router.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NicKind {
+pub(crate) enum NicKind {
     Veth,
     /// The interfaces `eth0` and `eth1`, `eth2` and `eth3` and so on of the emulated machine.
     Igb,
@@ -42,7 +42,7 @@ pub enum NicKind {
 
 /// The router and the nodes of the link reset tests.
 #[derive(Debug)]
-pub struct NicTopology {
+pub(crate) struct NicTopology {
     pub members: Vec<Member>,
     router: Namespace,
     _keys: TempDir,
@@ -50,7 +50,7 @@ pub struct NicTopology {
 
 impl NicTopology {
     /// Builds the network and starts the nodes. A single node is a standalone node.
-    pub fn build(program: &Path, wiring: NicKind, nodes: u8) -> Result<Self> {
+    pub(crate) fn build(program: &Path, wiring: NicKind, nodes: u8) -> Result<Self> {
         let router = Namespace::create_router("router")?;
         for address in [LAC, HOST] {
             router.ip(&format!("addr add {address}/32 dev lo"))?;
@@ -84,13 +84,13 @@ impl NicTopology {
     }
 
     /// Makes the router send all subscriber traffic to one node.
-    pub fn route_to(&self, id: u8) -> Result<()> {
+    pub(crate) fn route_to(&self, id: u8) -> Result<()> {
         self.router.ip(&format!("route replace {ANYCAST} via 10.1.{id}.2"))?;
         self.router.ip(&format!("route replace {POOL} via 10.2.{id}.2")).map(drop)
     }
 
     /// A LAC whose subscribers ping the host.
-    pub fn lac(&self) -> Result<Simulator> {
+    pub(crate) fn lac(&self) -> Result<Simulator> {
         let socket = self.router.enter(|| UdpSocket::bind((LAC, 0)))?;
         let socket = socket.and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
         let socket = socket.map_err(|source| Error::io("the LAC's socket", source))?;
@@ -106,14 +106,18 @@ impl NicTopology {
     }
 
     /// Adds the nodes' logs to an error.
-    pub fn with_logs(&self, error: Error) -> Error {
+    pub(crate) fn with_logs(&self, error: Error) -> Error {
         let logs = self.members.iter().map(|member| format!("\nnode {}:\n{}", member.id, member.log()));
         Error::unmet(format!("{error}{}", logs.collect::<String>()))
     }
 }
 
 /// Creates the certificates. Returns the cluster's configuration for each node.
-pub fn cluster_sections(program: &Path, keys: &Path, nodes: u8) -> Result<impl Fn(u8) -> String + use<>> {
+pub(crate) fn cluster_sections(
+    program: &Path,
+    keys: &Path,
+    nodes: u8,
+) -> Result<impl Fn(u8) -> String + use<>> {
     let address = |id: u8| format!("10.1.{id}.2:1710");
     if nodes > 1 {
         let members = (1..=nodes).map(|id| format!("--member={id}={}", address(id)));

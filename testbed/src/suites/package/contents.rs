@@ -16,7 +16,7 @@ use super::FIRST;
 
 const UNITS: [&str; 3] = ["holdfast.service", "holdfast-keeper.service", "holdfast-watch.service"];
 
-pub fn check(node: &Path) -> Result<()> {
+pub(super) fn check(node: &Path) -> Result<()> {
     let directory = cleanup::temporary_dir("holdfast-package-")
         .map_err(|source| Error::io("temporary directory", source))?;
     let (package, root) = (package::build(node, FIRST, directory.path())?, directory.path().join("root"));

@@ -16,7 +16,7 @@ use super::{
     with_log,
 };
 
-pub fn install_to_purge(packages: &[PathBuf]) -> Result<()> {
+pub(crate) fn install_to_purge(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
     let debian = DebianDiskImage::prepare(&image)?;
     let lab = Lab::build(&image)?;
@@ -40,7 +40,7 @@ pub fn install_to_purge(packages: &[PathBuf]) -> Result<()> {
 
 /// Upgrades and rolls back as in docs/upgrade.md, with a client online. The first rollback attempt
 /// deliberately leaves in a setting that the previous release rejects.
-pub fn rollback(packages: &[PathBuf]) -> Result<()> {
+pub(crate) fn rollback(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
     let lab = Lab::build(&image)?;
     let host = lab.boot_system(&DebianDiskImage::prepare(&image)?.system(&lab.directory().join("disk")))?;

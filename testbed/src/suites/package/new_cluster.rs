@@ -41,7 +41,7 @@ struct Network<'a> {
     lab: &'a Lab,
 }
 
-pub fn run(program: &Path) -> Result<()> {
+pub(super) fn run(program: &Path) -> Result<()> {
     holdfast_host::apt::install_missing(&[("bird", "bird2"), ("curl", "curl")])?;
     let image = Image::prepare()?;
     let lab = &Lab::build(&image)?;

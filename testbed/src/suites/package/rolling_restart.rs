@@ -40,7 +40,7 @@ pub(super) const HAS_SHARE: &str = "holdfast cluster status | awk '$1 == 1 && ma
                          { found = substr($0, RSTART) + 0 > 0 } END { exit !found }'";
 
 /// Upgrades node 1 while node 3 is down.
-pub fn restart_waits_for_missing_member(packages: &[PathBuf]) -> Result<()> {
+pub(crate) fn restart_waits_for_missing_member(packages: &[PathBuf]) -> Result<()> {
     let image = Image::prepare()?;
     let debian = DebianDiskImage::prepare(&image)?;
     let lab = Lab::build(&image)?;

@@ -16,15 +16,15 @@ use super::{connect, ping_host_behind, subscriber, with_daemon_log};
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(15);
 const SECRET: &str = "between the two of us";
 
-pub fn pap(image: &Image) -> Result<()> {
+pub(super) fn pap(image: &Image) -> Result<()> {
     authenticated_by(image, &["pap"], "<auth pap>")
 }
 
-pub fn chap(image: &Image) -> Result<()> {
+pub(crate) fn chap(image: &Image) -> Result<()> {
     authenticated_by(image, &["chap-md5"], "<auth chap MD5>")
 }
 
-pub fn ms_chap_v2(image: &Image) -> Result<()> {
+pub(crate) fn ms_chap_v2(image: &Image) -> Result<()> {
     authenticated_by(image, &["ms-chap-v2"], "<auth chap MS-v2>")
 }
 
@@ -45,7 +45,7 @@ fn authenticated_by(image: &Image, auth: &'static [&'static str], in_log: &str) 
     })
 }
 
-pub fn wrong_password(image: &Image) -> Result<()> {
+pub(crate) fn wrong_password(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings::default())?;
     let guest = lab.boot_guest()?;
@@ -57,7 +57,7 @@ pub fn wrong_password(image: &Image) -> Result<()> {
     wait_until("no session is left", || server.sessions().is_ok_and(|sessions| sessions.is_empty()))
 }
 
-pub fn secret_right(image: &Image) -> Result<()> {
+pub(crate) fn secret_right(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings { secret: Some(SECRET), ..Settings::default() })?;
     let guest = lab.boot_guest()?;
@@ -69,7 +69,7 @@ pub fn secret_right(image: &Image) -> Result<()> {
 }
 
 /// The client sends no challenge, so the server must detect the wrong secret.
-pub fn secret_wrong(image: &Image) -> Result<()> {
+pub(crate) fn secret_wrong(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings { secret: Some(SECRET), ..Settings::default() })?;
     let guest = lab.boot_guest()?;
@@ -87,7 +87,7 @@ pub fn secret_wrong(image: &Image) -> Result<()> {
 }
 
 /// Waits until pppd logs an authentication failure for `method`.
-pub fn wait_for_refusal(client: &Xl2tpdClient, method: &str) -> Result<()> {
+pub(crate) fn wait_for_refusal(client: &Xl2tpdClient, method: &str) -> Result<()> {
     let text = match method {
         "pap" => "PAP authentication failed",
         _ => "CHAP authentication failed",

@@ -35,7 +35,7 @@ const NIC_TIMEOUT: Duration = Duration::from_secs(60);
 /// times the MTU.
 const MIN_FAST_PATH_PACKETS: u64 = TRANSFER_BYTES as u64 / 5_000;
 
-pub fn forwards_traffic(image: &Image) -> Result<()> {
+pub(crate) fn forwards_traffic(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let guest = lab.boot_guest()?;
     // The XDP program cannot attach to a bridge, so connect the client's TAP directly to the LNS.

@@ -67,7 +67,7 @@ impl Drop for HostTcpServices {
     }
 }
 
-pub fn host_of_the_lns(image: &Image) -> Result<()> {
+pub(crate) fn host_of_the_lns(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let settings = Settings {
         dns: Some(LNS_CORE_ADDRESS),

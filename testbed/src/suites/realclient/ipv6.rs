@@ -33,7 +33,7 @@ fn dialup(user: &str) -> DialupSettings {
     dialup
 }
 
-pub fn advertised(image: &Image) -> Result<()> {
+pub(crate) fn advertised(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
@@ -55,7 +55,7 @@ pub fn advertised(image: &Image) -> Result<()> {
     client.expect_undisturbed()
 }
 
-pub fn delegated(image: &Image) -> Result<()> {
+pub(crate) fn delegated(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
@@ -74,7 +74,7 @@ pub fn delegated(image: &Image) -> Result<()> {
     client.expect_undisturbed()
 }
 
-pub fn ipv6_only(image: &Image) -> Result<()> {
+pub(crate) fn ipv6_only(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
@@ -91,7 +91,7 @@ pub fn ipv6_only(image: &Image) -> Result<()> {
     expect_that(rejects > 0, || format!("IPCP was not rejected\n{}", client.logs()))
 }
 
-pub fn not_configured(image: &Image) -> Result<()> {
+pub(crate) fn not_configured(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings::default())?;
     let guest = lab.boot_guest()?;
@@ -106,7 +106,7 @@ pub fn not_configured(image: &Image) -> Result<()> {
 
 /// Checks that a kill and restart renegotiates neither IPv4 nor IPv6, and that DHCPv6 delegates the same
 /// prefix.
-pub fn kill(image: &Image) -> Result<()> {
+pub(super) fn kill(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let mut server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;

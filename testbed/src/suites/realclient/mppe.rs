@@ -28,7 +28,7 @@ fn dialup(user: &str, options: &[&str]) -> DialupSettings {
     dialup
 }
 
-pub fn required_mppe_sends_no_plaintext(image: &Image) -> Result<()> {
+pub(crate) fn required_mppe_sends_no_plaintext(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let settings =
         Settings { lac: "mppe = \"required\"", ipv6: true, fast_path: true, ..Settings::default() };
@@ -73,7 +73,7 @@ fn expect_only_control_frames(capture: &Capture) -> Result<()> {
     })
 }
 
-pub fn optional_mppe_is_negotiated(image: &Image) -> Result<()> {
+pub(crate) fn optional_mppe_is_negotiated(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let users = format!(
         "zoe Cleartext-Password := \"{PASSWORD}\"\n\n\

@@ -16,7 +16,7 @@ const NUMBER: &str = "0800123";
 const PASSWORD: &str = "only-for-this-number";
 const CONTROL_MESSAGES: &str = "udp port 1701 and udp[8] & 0x80 != 0";
 
-pub fn from_xl2tpd(image: &Image) -> Result<()> {
+pub(crate) fn from_xl2tpd(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let users = format!("zoe Called-Station-Id == \"{NUMBER}\", Cleartext-Password := \"{PASSWORD}\"\n");
     let _radius = FreeRadius::start_in(&lab.lns, &users)?;

@@ -17,15 +17,15 @@ use super::{connect, ping_host_behind, with_daemon_log};
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 77);
 const PASSWORD: &str = "known to RADIUS alone";
 
-pub fn pap(image: &Image) -> Result<()> {
+pub(super) fn pap(image: &Image) -> Result<()> {
     authenticated_by_radius(image, &["pap"], "<auth pap>")
 }
 
-pub fn chap(image: &Image) -> Result<()> {
+pub(crate) fn chap(image: &Image) -> Result<()> {
     authenticated_by_radius(image, &["chap-md5"], "<auth chap MD5>")
 }
 
-pub fn ms_chap_v2(image: &Image) -> Result<()> {
+pub(crate) fn ms_chap_v2(image: &Image) -> Result<()> {
     authenticated_by_radius(image, &["ms-chap-v2"], "<auth chap MS-v2>")
 }
 
@@ -60,7 +60,7 @@ const PRODUCT: &str = "    Framed-Route = \"192.0.2.64/28 0.0.0.0 1\",\n    WISP
 const END_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Checks the Framed-Route, rate limits and Session-Timeout of an Access-Accept.
-pub fn route_rates_and_timeout(image: &Image) -> Result<()> {
+pub(crate) fn route_rates_and_timeout(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let users = format!("zoe Cleartext-Password := \"{PASSWORD}\"\n{PRODUCT}");
     let radius = FreeRadius::start_in(&lab.lns, &users)?;

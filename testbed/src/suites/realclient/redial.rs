@@ -13,7 +13,7 @@ use super::{connect, ping_host_behind, subscriber, with_daemon_log};
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub fn hang_up(image: &Image) -> Result<()> {
+pub(super) fn hang_up(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings::default())?;
     let guest = lab.boot_guest()?;
@@ -29,12 +29,12 @@ pub fn hang_up(image: &Image) -> Result<()> {
 
 /// Checks that the stale tunnel and session do not block a redial. The daemon removes them when it detects
 /// that they are dead.
-pub fn power_loss(image: &Image) -> Result<()> {
+pub(crate) fn power_loss(image: &Image) -> Result<()> {
     redial_after_power_loss(image, &subscriber(0)).map(drop)
 }
 
 /// Checks that a user with a static address gets it again: the new session replaces the stale one.
-pub fn power_loss_with_static_address(image: &Image) -> Result<()> {
+pub(crate) fn power_loss_with_static_address(image: &Image) -> Result<()> {
     let interface = redial_after_power_loss(image, &DialupSettings::new(LNS_ADDRESS, FIXED_USER, PASSWORD))?;
     expect_that(interface.local == FIXED_ADDRESS, || format!("{FIXED_ADDRESS} expected: {interface:?}"))
 }

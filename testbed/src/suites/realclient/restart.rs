@@ -21,21 +21,21 @@ const OBSERVATION_TIME: Duration = Duration::from_secs(5);
 /// the last write.
 const CHECKPOINT: Duration = Duration::from_secs(11);
 
-pub fn kill(image: &Image) -> Result<()> {
+pub(super) fn kill(image: &Image) -> Result<()> {
     survives(image, "ping -i 0.2 -W 1", |server| {
         server.kill();
         Ok(())
     })
 }
 
-pub fn terminate(image: &Image) -> Result<()> {
+pub(crate) fn terminate(image: &Image) -> Result<()> {
     survives(image, "ping -i 0.2 -W 1", |server| {
         let status = server.terminate()?;
         expect_that(status.success(), || format!("SIGTERM: {status}\n{}", server.log()))
     })
 }
 
-pub fn kill_in_flood(image: &Image) -> Result<()> {
+pub(crate) fn kill_in_flood(image: &Image) -> Result<()> {
     survives(image, "ping -f", |server| {
         server.kill();
         Ok(())

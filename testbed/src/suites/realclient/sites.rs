@@ -56,7 +56,7 @@ fn wait_up(server: &Server) -> Result<SiteInfo> {
     Ok(wait::wait_for("the site is up", UP_TIMEOUT, || server.json(&["sites"]), is_up)?.remove(0))
 }
 
-pub fn to_l2tpns(image: &Image) -> Result<()> {
+pub(crate) fn to_l2tpns(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     lab.behind.ip(&format!("addr add {NEXT}/24 dev eth0"))?;
     lab.behind.ip(&format!("addr add {PEER_LAN_ADDRESS}/32 dev lo"))?;
@@ -106,12 +106,12 @@ fn start_lns(guest: &Guest, authentication: &str) -> Result<()> {
         .map(drop)
 }
 
-pub fn to_xl2tpd(image: &Image) -> Result<()> {
+pub(crate) fn to_xl2tpd(image: &Image) -> Result<()> {
     dial_xl2tpd(image, "require-chap", "")
 }
 
 /// With these options, pppd drops IP packets that are not encrypted.
-pub fn encrypted_to_xl2tpd(image: &Image) -> Result<()> {
+pub(crate) fn encrypted_to_xl2tpd(image: &Image) -> Result<()> {
     dial_xl2tpd(image, "require-mschap-v2\nrequire-mppe-128", "mppe = \"required\"\n")
 }
 
@@ -179,7 +179,7 @@ impl RemoteSite {
 
 /// Checks that IPv4 and IPv6 pass between the two networks after either node is killed and restarted, without
 /// a redial.
-pub fn between_two_nodes(image: &Image) -> Result<()> {
+pub(crate) fn between_two_nodes(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let far = RemoteSite::build(&lab)?;
     let mut node = far.start()?;

@@ -24,7 +24,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Length of the IPv4 and ICMP headers, which `ping -s` does not include.
 const PING_HEADERS: u16 = 28;
 
-pub fn ping_behind(image: &Image) -> Result<()> {
+pub(crate) fn ping_behind(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings::default())?;
     let guest = lab.boot_guest()?;
@@ -38,11 +38,11 @@ pub fn ping_behind(image: &Image) -> Result<()> {
     client.expect_undisturbed()
 }
 
-pub fn transfer_both_ways(image: &Image) -> Result<()> {
+pub(crate) fn transfer_both_ways(image: &Image) -> Result<()> {
     transfer(image, TRANSFER_BYTES)
 }
 
-pub fn long_transfer_both_ways(image: &Image) -> Result<()> {
+pub(crate) fn long_transfer_both_ways(image: &Image) -> Result<()> {
     transfer(image, LONG_TRANSFER_BYTES)
 }
 
@@ -77,11 +77,11 @@ pub(super) fn expect_transfers(lab: &Lab, server: &Server, guest: &Guest, bytes:
     expect_that(sent.starts_with(&seen), || format!("up: the client sent {sent}, received {seen}"))
 }
 
-pub fn mru_1400(image: &Image) -> Result<()> {
+pub(crate) fn mru_1400(image: &Image) -> Result<()> {
     large_pings(image, 1400)
 }
 
-pub fn mru_1492(image: &Image) -> Result<()> {
+pub(crate) fn mru_1492(image: &Image) -> Result<()> {
     large_pings(image, 1492)
 }
 
@@ -121,7 +121,7 @@ fn large_pings(image: &Image, mru: u16) -> Result<()> {
     client.expect_undisturbed()
 }
 
-pub fn four_clients(image: &Image) -> Result<()> {
+pub(crate) fn four_clients(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings::default())?;
     let guests = (0..USERS.len()).map(|_| lab.boot_guest()).collect::<Result<Vec<_>>>()?;
@@ -147,12 +147,12 @@ pub fn four_clients(image: &Image) -> Result<()> {
 }
 
 /// Pings from the host behind the LNS, using the guest image's `ping`.
-pub fn ping_from_behind(lab: &Lab, image: &Image, arguments: &str) -> Result<String> {
+pub(crate) fn ping_from_behind(lab: &Lab, image: &Image, arguments: &str) -> Result<String> {
     ping_from(&lab.behind, image, arguments)
 }
 
 /// Pings from the namespace `netns`, using the guest image's `ping`.
-pub fn ping_from(netns: &Namespace, image: &Image, arguments: &str) -> Result<String> {
+pub(crate) fn ping_from(netns: &Namespace, image: &Image, arguments: &str) -> Result<String> {
     let mut command = netns.command("chroot");
     run(command.arg(image.root()).arg("/usr/bin/ping").args(arguments.split_whitespace()))
 }

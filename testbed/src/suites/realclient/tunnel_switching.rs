@@ -27,7 +27,7 @@ const CARRIER: Ipv4Addr = Ipv4Addr::new(10, 71, 0, 40);
 const WHOLESALE: &str = "wholesale";
 const WHOLESALE_USER: &str = "ada@shop.example";
 
-pub fn to_l2tpns(image: &Image) -> Result<()> {
+pub(crate) fn to_l2tpns(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     lab.behind.ip(&format!("addr add {NEXT}/24 dev eth0"))?;
     lab.behind.ip("link set lo up")?;
@@ -54,7 +54,7 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
 
 /// Uses l2tpns as a wholesale carrier's LAC: it terminates PPPoE, requests the user name, and tunnels the
 /// user's realm to Holdfast.
-pub fn from_l2tpns(image: &Image) -> Result<()> {
+pub(crate) fn from_l2tpns(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let carrier = Namespace::create("carrier")?;
     Veth::create([(&lab.lns, "wholesale"), (&carrier, "eth0")], "")?

@@ -22,7 +22,7 @@ const COA: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr:
 const OCTETS: usize = 100_000;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub fn toggled_by_coa(image: &Image) -> Result<()> {
+pub(crate) fn toggled_by_coa(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let users = format!("zoe Cleartext-Password := \"{PASSWORD}\"\n    Filter-Id = \"garden\"\n");
     let _radius = FreeRadius::start_in(&lab.lns, &users)?;

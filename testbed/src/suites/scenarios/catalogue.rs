@@ -1,7 +1,7 @@
 //! The list of numbered protocol cases that an LNS must handle, including those that are deferred.
 
 /// A case and its number, which test functions carry as `s_NUMBER_...`.
-pub struct Scenario {
+pub(crate) struct Scenario {
     pub number: u16,
     pub case: &'static str,
     /// Why the case needs no test yet. `None` if a test is required.
@@ -19,7 +19,7 @@ const fn deferred(number: u16, case: &'static str, not_due: Option<&'static str>
 }
 
 /// All cases of L2TPv2, PPP and the data plane, in order.
-pub const SCENARIOS: &[Scenario] = &[
+pub(crate) const SCENARIOS: &[Scenario] = &[
     // Datagram and header.
     required(1, "datagram shorter than its header"),
     required(2, "version other than 2"),
@@ -241,14 +241,14 @@ const L2TPV3: &[Scenario] = &[
 ];
 
 /// Returns every case with its ID.
-pub fn cases() -> impl Iterator<Item = (String, &'static Scenario)> {
+pub(crate) fn cases() -> impl Iterator<Item = (String, &'static Scenario)> {
     [("s", SCENARIOS), ("v", L2TPV3)]
         .into_iter()
         .flat_map(|(series, cases)| cases.iter().map(move |case| (case_id(series, case.number), case)))
 }
 
 /// Formats an ID as comments cite it: `S-7` or `V-07`.
-pub fn case_id(series: &str, number: u16) -> String {
+pub(crate) fn case_id(series: &str, number: u16) -> String {
     match series {
         "v" => format!("V-{number:02}"),
         _ => format!("S-{number}"),

@@ -39,9 +39,9 @@ pub(super) struct Setup {
 }
 
 impl Setup {
-    pub const STANDALONE: Self =
+    pub(crate) const STANDALONE: Self =
         Self { nodes: 1, config: "", addresses: 100, radius: &[], has_real_client: false };
-    pub const CLUSTER: Self = Self { nodes: 3, ..Self::STANDALONE };
+    pub(crate) const CLUSTER: Self = Self { nodes: 3, ..Self::STANDALONE };
 }
 
 /// A row of `radacct`.
@@ -63,7 +63,7 @@ pub(super) struct Isp {
 }
 
 impl Isp {
-    pub fn start(program: &Path, setup: &Setup, namespace: Arc<Namespace>) -> Result<Self> {
+    pub(super) fn start(program: &Path, setup: &Setup, namespace: Arc<Namespace>) -> Result<Self> {
         // The L2TP addresses, which a guest could not reach in 127.0.0.0/8.
         namespace.ip("addr add 10.10.1.1/24 dev lo")?;
         let database = MariaDb::create()?;
@@ -88,7 +88,7 @@ impl Isp {
     }
 
     /// Adds an account with these check attributes.
-    pub fn add_user(&self, name: &str, checks: &[(&str, &str)]) -> Result<()> {
+    pub(crate) fn add_user(&self, name: &str, checks: &[(&str, &str)]) -> Result<()> {
         let checks = checks.iter().chain(&[("Cleartext-Password", PASSWORD)]);
         let rows = Vec::from_iter(checks.map(|(key, value)| format!("('{name}', '{key}', ':=', '{value}')")))
             .join(",");
@@ -98,7 +98,7 @@ impl Isp {
     }
 
     /// Waits until the users that match an SQL pattern have exactly these rows, ordered by user and age.
-    pub fn expect_rows(&mut self, users: &str, rows: &[Row]) -> Result<()> {
+    pub(crate) fn expect_rows(&mut self, users: &str, rows: &[Row]) -> Result<()> {
         let query = format!(
             "SELECT IF(acctstoptime IS NULL, 'open', acctinputoctets + acctoutputoctets) FROM radacct \
              WHERE username LIKE '{users}' ORDER BY username, radacctid"
@@ -114,17 +114,17 @@ impl Isp {
     }
 
     /// Waits until `SELECT COUNT(*) FROM rows` gives `count`.
-    pub fn expect_count(&mut self, rows: &str, count: usize) -> Result<()> {
+    pub(crate) fn expect_count(&mut self, rows: &str, count: usize) -> Result<()> {
         let query = format!("SELECT COUNT(*) FROM {rows}");
         self.until(&query, count, |isp| isp.database.query(&query)?.trim().parse().map_err(Error::unmet))
     }
 
-    pub fn expect_leases(&mut self, count: usize) -> Result<()> {
+    pub(crate) fn expect_leases(&mut self, count: usize) -> Result<()> {
         self.expect_count("radippool WHERE expiry_time > NOW()", count)
     }
 
     /// Runs the LACs until `observe` returns `expected`.
-    pub fn until<T: Debug + PartialEq>(
+    pub(super) fn until<T: Debug + PartialEq>(
         &mut self,
         what: &str,
         expected: T,
@@ -143,7 +143,7 @@ impl Isp {
     }
 
     /// Kills the node that owns a LAC's tunnel, and routes that node's packets to another one, which it returns.
-    pub fn kill_owner(&mut self, carrier: usize) -> Result<usize> {
+    pub(crate) fn kill_owner(&mut self, carrier: usize) -> Result<usize> {
         let id = self.carriers[carrier].lac.lac.line.connection.peer().tunnel.expect("established").get();
         let tunnels = self.nodes[carrier].tunnels()?;
         let owner =
@@ -153,17 +153,17 @@ impl Isp {
         self.nodes[owner].kill().map(|()| survivor)
     }
 
-    pub fn status(&self, node: usize) -> Result<StatusReport> {
+    pub(super) fn status(&self, node: usize) -> Result<StatusReport> {
         self.nodes[node].status()
     }
 
     /// Whether any node has logged this text.
-    pub fn has_logged(&self, text: &str) -> bool {
+    pub(crate) fn has_logged(&self, text: &str) -> bool {
         self.nodes.iter().any(|node| node.daemon.printed().is_ok_and(|log| log.contains(text)))
     }
 
     /// An error with the end of all logs.
-    pub fn failure(&self, what: &str) -> Error {
+    pub(super) fn failure(&self, what: &str) -> Error {
         let log = self.radius.log();
         let radius = Vec::from_iter(log.lines().skip(log.lines().count().saturating_sub(10))).join("\n");
         let nodes = Vec::from_iter(self.nodes.iter().map(|node| node.daemon.tail())).join("\n\n");

@@ -33,7 +33,7 @@ pub(super) struct Call {
 }
 
 impl Carrier {
-    pub fn connect(node: SocketAddr) -> Result<Self> {
+    pub(crate) fn connect(node: SocketAddr) -> Result<Self> {
         let socket = UdpSocket::bind("127.0.0.1:0").map_err(Error::unmet)?;
         let mut lac = ConnectedLac::open(socket, node, 1, Settings::default()).map_err(Error::unmet)?;
         let (sizes, received) = mpsc::channel();
@@ -48,7 +48,7 @@ impl Carrier {
 
 impl Isp {
     /// Places a call from a subscriber line, without waiting.
-    pub fn place_call(&mut self, carrier: usize, user: &str, line: &str) -> Call {
+    pub(super) fn place_call(&mut self, carrier: usize, user: &str, line: &str) -> Call {
         let lac = &mut self.carriers[carrier].lac;
         let (now, tunnel) = (lac.now(), &mut lac.lac.line);
         let number = tunnel.calls.len() as u16 + 1;
@@ -59,7 +59,7 @@ impl Isp {
     }
 
     /// Waits for the end of a call's setup, and fails unless its result is `is_accepted`.
-    pub fn expect_login(&mut self, call: Call, is_accepted: bool) -> Result<Call> {
+    pub(crate) fn expect_login(&mut self, call: Call, is_accepted: bool) -> Result<Call> {
         let has_ended =
             self.run_until(WAIT_TIMEOUT, |isp| isp.client(call).is_up() || isp.client(call).terminated);
         let user = String::from_utf8_lossy(&self.client(call).name).into_owned();
@@ -73,18 +73,18 @@ impl Isp {
     }
 
     /// Logs in from the line that is named like the user.
-    pub fn dial(&mut self, carrier: usize, user: &str) -> Result<Call> {
+    pub(super) fn dial(&mut self, carrier: usize, user: &str) -> Result<Call> {
         let call = self.place_call(carrier, user, user);
         self.expect_login(call, true)
     }
 
-    pub fn expect_rejected(&mut self, carrier: usize, user: &str, line: &str) -> Result<()> {
+    pub(crate) fn expect_rejected(&mut self, carrier: usize, user: &str, line: &str) -> Result<()> {
         let call = self.place_call(carrier, user, line);
         self.expect_login(call, false).map(drop)
     }
 
     /// Pings the gateway, and returns the bytes of both directions.
-    pub fn ping(&mut self, call: Call) -> Result<u64> {
+    pub(crate) fn ping(&mut self, call: Call) -> Result<u64> {
         let (client, mut packet) = (self.client(call), Vec::new());
         let header = PacketBuilder::ipv4(client.address().octets(), GATEWAY, 64).icmpv4_echo_request(1, 1);
         header.write(&mut packet, &[0; 972]).map_err(Error::unmet)?;
@@ -101,23 +101,23 @@ impl Isp {
     }
 
     /// Clears a call with a CDN, without waiting.
-    pub fn hang_up(&mut self, call: Call) {
+    pub(super) fn hang_up(&mut self, call: Call) {
         self.carriers[call.carrier].lac.hang_up(call.session.get());
     }
 
     /// Terminates PPP from the CPE, and waits for the reply.
-    pub fn terminate(&mut self, call: Call) {
+    pub(crate) fn terminate(&mut self, call: Call) {
         let now = self.carriers[call.carrier].lac.now();
         self.client(call).hang_up(now);
         let is_over = |isp: &mut Self| matches!(isp.client(call).events.last(), Some(Event::Over));
         assert!(self.run_until(WAIT_TIMEOUT, is_over));
     }
 
-    pub fn client(&mut self, call: Call) -> &mut Client {
+    pub(super) fn client(&mut self, call: Call) -> &mut Client {
         &mut self.carriers[call.carrier].lac.lac.call(call.session).client
     }
 
-    pub fn run_for(&mut self, time: Duration) {
+    pub(super) fn run_for(&mut self, time: Duration) {
         match self.carriers.is_empty() {
             true => std::thread::sleep(time),
             false => _ = self.run_until(time, |_| false),
@@ -125,7 +125,11 @@ impl Isp {
     }
 
     /// Runs the LACs. Returns whether `is_done` became true in time.
-    pub fn run_until(&mut self, timeout: Duration, mut is_done: impl FnMut(&mut Self) -> bool) -> bool {
+    pub(super) fn run_until(
+        &mut self,
+        timeout: Duration,
+        mut is_done: impl FnMut(&mut Self) -> bool,
+    ) -> bool {
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
             self.carriers.iter_mut().for_each(|carrier| carrier.lac.step());

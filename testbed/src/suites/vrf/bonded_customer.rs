@@ -14,19 +14,19 @@ use holdfast_protocol::{SessionId, Settings};
 use super::topology::{ANYCAST, HOST, LAC, VrfTopology};
 use super::traffic::udp_packet;
 
-pub const ADDRESS: &str = "100.64.0.20";
-pub const USERS: [&str; 2] = ["line0", "line1"];
+pub(crate) const ADDRESS: &str = "100.64.0.20";
+pub(crate) const USERS: [&str; 2] = ["line0", "line1"];
 /// The port of the transfers, and one that the customer's filter denies.
-pub const PORTS: [u16; 2] = [7001, 7002];
-pub const PACKET_BYTES: usize = 1_000;
-pub const ROUND: Duration = Duration::from_millis(100);
+pub(crate) const PORTS: [u16; 2] = [7001, 7002];
+pub(crate) const PACKET_BYTES: usize = 1_000;
+pub(crate) const ROUND: Duration = Duration::from_millis(100);
 /// 320 kbit/s, for which one line is too slow.
 const DOWNLOADS_PER_ROUND: usize = 4;
 const PPP_IPV4: [u8; 4] = [0xff, 0x03, 0, 0x21];
 const HEADER_BYTES: usize = 28;
 
 #[derive(Debug)]
-pub struct State {
+pub(crate) struct State {
     pub started: Instant,
     /// The member to which the routers send the traffic.
     pub node: u8,
@@ -39,10 +39,10 @@ pub struct State {
 
 /// The traffic runs until this is dropped.
 #[derive(Debug)]
-pub struct BondedCustomer(Arc<Mutex<State>>);
+pub(crate) struct BondedCustomer(Arc<Mutex<State>>);
 
 impl BondedCustomer {
-    pub fn connect(bed: &VrfTopology) -> Result<Self> {
+    pub(crate) fn connect(bed: &VrfTopology) -> Result<Self> {
         let failed = |source| Error::io("socket", source);
         let mut lac = bed.switch.enter(dial)?.map_err(failed)?;
         let bind = |port| bed.routers[1].enter(|| server_socket(port))?.map_err(failed);
@@ -71,7 +71,7 @@ impl BondedCustomer {
         Ok(Self(state))
     }
 
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().expect("not poisoned")
     }
 }

@@ -36,7 +36,7 @@ struct Run<'a> {
     timeline: Timeline,
 }
 
-pub fn run(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
+pub(super) fn run(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
     let radius = start_radius(bed)?;
     let customer = BondedCustomer::connect(bed)?;
     let mut run = Run { bed, traffic, customer, lab: LabSnapshot::default(), timeline: Timeline::default() };

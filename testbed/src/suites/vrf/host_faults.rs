@@ -26,7 +26,7 @@ const RULE_FAULTS: [[&str; 2]; 3] = [
 ];
 
 /// Runs the manual's boot script on a host without a daemon.
-pub fn expect_safe_boot_script() -> Result<()> {
+pub(crate) fn expect_safe_boot_script() -> Result<()> {
     let script = MANUAL.split("```").find_map(|block| block.split_once("#!/bin/sh"));
     let (_, script) = script.ok_or_else(|| Error::unmet("the manual has no boot script"))?;
     let host = Namespace::create_router("boot")?;
@@ -58,7 +58,7 @@ pub fn expect_safe_boot_script() -> Result<()> {
 }
 
 /// Only the router of the default VRF can lower a path MTU in the default VRF.
-pub fn expect_icmp_errors_stay_inside(bed: &VrfTopology) -> Result<()> {
+pub(crate) fn expect_icmp_errors_stay_inside(bed: &VrfTopology) -> Result<()> {
     let [of_default, of_red] = [1, 2].map(|last| Ipv4Addr::new(10, 1, 9, last));
     let has_mtu =
         |to| bed.members[0].namespace.ip(&format!("route get {to}")).map(|route| route.contains("mtu"));
@@ -85,7 +85,7 @@ fn report_small_mtu(about: Ipv4Addr) -> std::io::Result<()> {
 }
 
 /// Starts the daemon on a host with one fault after another, while the router of red keeps sending.
-pub fn run(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
+pub(super) fn run(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
     let mac = |name| shell(&bed.members[0].namespace, &format!("cat /sys/class/net/{name}/address"));
     let (own, of_nic) = (mac("to-red")?, mac("core")?);
     shell(&bed.routers[1], "ip route add default via 10.2.1.2; ip -6 route add default via fd02:1::2")?;

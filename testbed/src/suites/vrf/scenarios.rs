@@ -15,7 +15,7 @@ use crate::suites::nics::member::Member;
 /// The number of VRFs in the cluster. Only node 1 has the devices of those after red and blue.
 const VRFS: u16 = 256;
 
-pub struct Scenario {
+pub(crate) struct Scenario {
     pub name: &'static str,
     pub is_long: bool,
     pub extra: Option<Extra>,
@@ -25,13 +25,13 @@ pub struct Scenario {
 
 /// A further program that a scenario needs in the emulated machine.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Extra {
+pub(crate) enum Extra {
     NextRelease,
     FreeRadius,
 }
 
 #[rustfmt::skip]
-pub const ALL: [Scenario; 6] = [
+pub(crate) const ALL: [Scenario; 6] = [
     Scenario { name: "isolation", is_long: false, extra: None, nodes: 1, steps: isolation },
     Scenario { name: "standalone", is_long: true, extra: None, nodes: 1, steps: standalone },
     Scenario { name: "host-faults", is_long: true, extra: None, nodes: 1, steps: host_faults::run },
@@ -40,7 +40,7 @@ pub const ALL: [Scenario; 6] = [
     Scenario { name: "business", is_long: true, extra: Some(Extra::FreeRadius), nodes: 3, steps: super::business::run },
 ];
 
-pub fn run(program: &Path, name: &str) -> Result<()> {
+pub(super) fn run(program: &Path, name: &str) -> Result<()> {
     let scenario = ALL.iter().find(|scenario| scenario.name == name);
     let scenario = scenario.ok_or_else(|| Error::unmet(format!("unknown scenario {name}")))?;
     let mut bed = VrfTopology::build(program, scenario.nodes)?;
@@ -187,12 +187,12 @@ fn upgrade(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
 }
 
 /// Starts a stopped member, and waits until it serves.
-pub fn restart(member: &mut Member) -> Result<()> {
+pub(super) fn restart(member: &mut Member) -> Result<()> {
     member.node.spawn()?;
     wait_until_serving(member)
 }
 
-pub fn wait_until_serving(member: &Member) -> Result<()> {
+pub(crate) fn wait_until_serving(member: &Member) -> Result<()> {
     wait_for_red(member, "up", |red| red.faults.is_empty())?;
     wait_for("the node's routes", || member.is_announced())
 }
@@ -236,7 +236,7 @@ fn vrfs(member: &Member) -> Vec<VrfStatus> {
     member.node.status().map(|status| status.vrfs).unwrap_or_default()
 }
 
-pub fn wait_for_red(member: &Member, state: &str, has_state: fn(&VrfStatus) -> bool) -> Result<()> {
+pub(crate) fn wait_for_red(member: &Member, state: &str, has_state: fn(&VrfStatus) -> bool) -> Result<()> {
     wait_for(&format!("red {state} on node {}", member.id), || {
         Ok(vrfs(member).first().is_some_and(has_state))
     })

@@ -21,17 +21,17 @@ use tempfile::TempDir;
 use crate::suites::nics::member::Member;
 use crate::suites::nics::topology::{NicKind, cluster_sections};
 
-pub const NETWORKS: [&str; 3] = ["default", "red", "blue"];
-pub const ANYCAST: &str = "192.0.2.1";
-pub const LAC: &str = "10.10.0.1";
+pub(crate) const NETWORKS: [&str; 3] = ["default", "red", "blue"];
+pub(crate) const ANYCAST: &str = "192.0.2.1";
+pub(super) const LAC: &str = "10.10.0.1";
 /// The addresses of each router.
-pub const HOST: [&str; 2] = ["198.51.100.2", "2001:db8::2"];
+pub(crate) const HOST: [&str; 2] = ["198.51.100.2", "2001:db8::2"];
 
 const POOL: &str = "100.64.0.0/24";
 const POOL6: &str = "link_prefixes = ['fd64::/48']";
 
 #[derive(Debug)]
-pub struct VrfTopology {
+pub(crate) struct VrfTopology {
     pub members: Vec<Member>,
     /// Has the LAC, and the other ends of the nodes' NICs.
     pub switch: Namespace,
@@ -42,7 +42,7 @@ pub struct VrfTopology {
 
 impl VrfTopology {
     /// Starts the routers. The nodes have neither VRF devices nor `[[vrf]]` yet.
-    pub fn build(program: &Path, nodes: u8) -> Result<Self> {
+    pub(crate) fn build(program: &Path, nodes: u8) -> Result<Self> {
         let mut bed = Self {
             members: Vec::new(),
             switch: Namespace::create_router("switch")?,
@@ -105,7 +105,7 @@ impl VrfTopology {
     }
 
     /// `state` is "on" or "off". On a veth, the offload of the other end decides whether XDP sees a tag.
-    pub fn set_tag_stripping(&self, id: u8, state: &str) -> Result<()> {
+    pub(crate) fn set_tag_stripping(&self, id: u8, state: &str) -> Result<()> {
         self.switch.offload(&format!("core{id}"), &format!("txvlan {state}"))?;
         self.members[usize::from(id) - 1]
             .namespace
@@ -113,19 +113,19 @@ impl VrfTopology {
     }
 
     /// Sends the LAC's packets to this node.
-    pub fn route_to(&self, id: u8) -> Result<()> {
+    pub(crate) fn route_to(&self, id: u8) -> Result<()> {
         self.switch.ip(&format!("route replace {ANYCAST} via 10.1.{id}.2")).map(drop)
     }
 
     /// Starts BIRD, which ends with its namespace.
-    pub fn start_bird(&self, namespace: &Namespace, config: &str) -> Result<()> {
+    pub(crate) fn start_bird(&self, namespace: &Namespace, config: &str) -> Result<()> {
         let [file, socket] = ["conf", "ctl"].map(|extension| self.bird_file(namespace, extension));
         std::fs::write(&file, config).map_err(|source| Error::io(&file, source))?;
         run(namespace.command("bird").args(["-c", &file, "-s", &socket])).map(drop)
     }
 
     /// The networks for which a router has a BGP route that meets a condition in BIRD's syntax.
-    pub fn announced(&self, router: &Namespace, condition: &str) -> Result<BTreeSet<String>> {
+    pub(crate) fn announced(&self, router: &Namespace, condition: &str) -> Result<BTreeSet<String>> {
         let query = format!("show route where source = RTS_BGP && {condition}");
         let routes = run(router.command("birdcl").args(["-s", &self.bird_file(router, "ctl"), &query]))?;
         Ok(routes
@@ -136,7 +136,7 @@ impl VrfTopology {
     }
 
     /// The directory with the cluster's certificates.
-    pub fn keys(&self) -> PathBuf {
+    pub(super) fn keys(&self) -> PathBuf {
         self.dir.path().join("keys")
     }
 
@@ -145,7 +145,7 @@ impl VrfTopology {
     }
 
     /// Adds the logs and routes of the nodes to an error.
-    pub fn explain(&self, error: &Error) -> Error {
+    pub(crate) fn explain(&self, error: &Error) -> Error {
         let state = |member: &Member| {
             let script = format!(
                 "ip route show table all proto 171; ip route show table all proto bird
@@ -164,12 +164,12 @@ impl VrfTopology {
 }
 
 /// Runs commands in a namespace until one fails.
-pub fn shell(namespace: &Namespace, script: &str) -> Result<String> {
+pub(crate) fn shell(namespace: &Namespace, script: &str) -> Result<String> {
     run(namespace.command("sh").args(["-ec", script]))
 }
 
 /// Gives a VLAN interface the addresses of host number `end` on the link of node `id`.
-pub fn add_addresses(namespace: &Namespace, interface: &str, id: u8, end: u8) -> Result<()> {
+pub(crate) fn add_addresses(namespace: &Namespace, interface: &str, id: u8, end: u8) -> Result<()> {
     let script = format!(
         "ip link set {interface} up; ip addr replace 10.2.{id}.{end}/24 dev {interface}
          ip addr replace fd02:{id}::{end}/64 dev {interface} nodad"
@@ -178,7 +178,7 @@ pub fn add_addresses(namespace: &Namespace, interface: &str, id: u8, end: u8) ->
 }
 
 /// The sections for red and blue on node `id`.
-pub fn vrf_sections(id: u8) -> String {
+pub(crate) fn vrf_sections(id: u8) -> String {
     let sections = |(number, name): (u8, &&str)| {
         format!(
             "[[vrf]]\nname = '{name}'\nid = {number}\n{}\

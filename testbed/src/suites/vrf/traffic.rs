@@ -67,10 +67,10 @@ const FLOWS: [Flow; 14] = [
     flow("node outside the VRF", PLAIN, ["10.1.1.2", "::1"], None),
     flow("anycast address", PLAIN, [ANYCAST, "ff02::1"], None),
 ];
-pub const FAST_FLOWS: usize = 3;
+pub(crate) const FAST_FLOWS: usize = 3;
 /// The later flows exceed rate limits.
-pub const LOSSLESS_FLOWS: usize = 5;
-pub const ALL_FLOWS: usize = FLOWS.len();
+pub(crate) const LOSSLESS_FLOWS: usize = 5;
+pub(crate) const ALL_FLOWS: usize = FLOWS.len();
 
 /// The network, the flow and the IP version.
 type Label = (&'static str, &'static str, u8);
@@ -86,14 +86,14 @@ struct Arrivals {
 
 /// The traffic, which runs until this is dropped.
 #[derive(Debug)]
-pub struct Traffic(Arc<Mutex<Arrivals>>);
+pub(crate) struct Traffic(Arc<Mutex<Arrivals>>);
 
 /// A socket that sees all packets of a router, and one for each family that sends complete packets.
 struct RouterSockets(Socket, [Socket; 2]);
 
 impl Traffic {
     /// Connects the subscribers and starts sending.
-    pub fn start(bed: &VrfTopology) -> Result<Self> {
+    pub(super) fn start(bed: &VrfTopology) -> Result<Self> {
         let (arrivals, failed) = (Arc::default(), |source| Error::io("socket", source));
         let (mut lacs, mut routers, mut services) = (Vec::new(), Vec::new(), Vec::new());
         for subscriber in 0..SUBSCRIBERS.len() {
@@ -117,7 +117,7 @@ impl Traffic {
     }
 
     /// Waits until the first `flows` work in these networks, and checks that nothing has been misdelivered so far.
-    pub fn expect(&self, step: &str, networks: &[&'static str], flows: usize) -> Result<()> {
+    pub(super) fn expect(&self, step: &str, networks: &[&'static str], flows: usize) -> Result<()> {
         let (mut missing, start, first) = (labels(networks, flows), Instant::now(), self.rounds());
         while !missing.is_empty() && start.elapsed() < TIMEOUT {
             std::thread::sleep(ROUND);
@@ -132,7 +132,7 @@ impl Traffic {
     }
 
     /// Checks that the first `flows` have lost no packet in these networks from round `first` on.
-    pub fn expect_no_loss(
+    pub(crate) fn expect_no_loss(
         &self,
         step: &str,
         first: u16,
@@ -150,7 +150,7 @@ impl Traffic {
     }
 
     /// The number of rounds that have begun.
-    pub fn rounds(&self) -> u16 {
+    pub(super) fn rounds(&self) -> u16 {
         self.lock().rounds
     }
 
@@ -158,11 +158,11 @@ impl Traffic {
         self.lock().correct.range((label, rounds.start)..(label, rounds.end)).count()
     }
 
-    pub fn violations(&self) -> BTreeSet<String> {
+    pub(crate) fn violations(&self) -> BTreeSet<String> {
         self.lock().violations.clone()
     }
 
-    pub fn forget_violations(&self) {
+    pub(crate) fn forget_violations(&self) {
         self.lock().violations.clear();
     }
 
@@ -308,7 +308,7 @@ fn packet(flow: &Flow, family: usize, label: [u8; 4]) -> (IpAddr, Vec<u8>) {
 }
 
 /// Builds an IP packet of `size` bytes whose UDP payload begins with `payload`.
-pub fn udp_packet(ends: [IpAddr; 2], port: u16, (size, ttl): (usize, u8), payload: &[u8]) -> Vec<u8> {
+pub(crate) fn udp_packet(ends: [IpAddr; 2], port: u16, (size, ttl): (usize, u8), payload: &[u8]) -> Vec<u8> {
     let addresses = ends.map(|address| holdfast_cluster::records::Prefix::host(address).address).concat();
     let (protocol, length) = (libc::IPPROTO_UDP as u8, size - if ends[0].is_ipv4() { 20 } else { 40 });
     let [length_field, size_field, port] = [length as u16, size as u16, port].map(u16::to_be_bytes);
@@ -327,7 +327,7 @@ pub fn udp_packet(ends: [IpAddr; 2], port: u16, (size, ttl): (usize, u8), payloa
 }
 
 /// The internet checksum (RFC 1071) of an even number of bytes.
-pub fn checksum(bytes: &[u8]) -> [u8; 2] {
+pub(crate) fn checksum(bytes: &[u8]) -> [u8; 2] {
     let sum: u32 = bytes.as_chunks().0.iter().map(|word| u32::from(u16::from_be_bytes(*word))).sum();
     (!((sum % 0xffff) as u16)).to_be_bytes()
 }

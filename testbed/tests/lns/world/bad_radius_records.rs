@@ -9,7 +9,7 @@ use holdfast_protocol::SessionIds;
 use super::*;
 
 /// Calls from this number up get bad records.
-pub const FIRST_BAD_CALL: u16 = 100;
+pub(crate) const FIRST_BAD_CALL: u16 = 100;
 
 /// Exceeds the table's size limit for a row.
 const TOO_LARGE: usize = 20_000;

@@ -50,7 +50,7 @@ pub(super) fn open(
 
 impl World {
     /// Delivers the oldest `count` held proposals to the table.
-    pub fn release(&mut self, count: usize) {
+    pub(crate) fn release(&mut self, count: usize) {
         let released: Vec<_> = self.held.drain(..count.min(self.held.len())).collect();
         for proposal in released {
             self.at_table(proposal);
@@ -60,7 +60,7 @@ impl World {
 
     /// Makes the held proposals lose their results, as when a commit completes only after a loss of the
     /// quorum.
-    pub fn forget_held(&mut self) {
+    pub(crate) fn forget_held(&mut self) {
         for proposal in &mut self.held {
             if let TableRequest::ProposeExtended(reply, _) = &mut proposal.request {
                 *reply = ProposalReplyTarget::Nobody;
@@ -68,12 +68,12 @@ impl World {
         }
     }
 
-    pub fn held(&self) -> usize {
+    pub(crate) fn held(&self) -> usize {
         self.held.len()
     }
 
     /// Crashes the process and starts a new one.
-    pub fn restart(&mut self, in_flight: InFlightProposalFate) {
+    pub(crate) fn restart(&mut self, in_flight: InFlightProposalFate) {
         let is_taken = |_: &u64, arrival: &mut ArrivingMessage| {
             matches!(arrival, ArrivingMessage::Table(_)) && !matches!(in_flight, InFlightProposalFate::Late)
         };

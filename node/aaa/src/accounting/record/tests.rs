@@ -97,7 +97,7 @@ fn encoded_attributes(request: &Request) -> AttributeMap {
 }
 
 fn encoded_attributes_for_nas(nas: &NasAccountingSettings, request: &Request) -> AttributeMap {
-    let content = build_accounting_request(nas, request).expect("packet fits");
+    let content = build_accounting_request(nas, request, None).expect("packet fits");
     let (octets, _) = content.encode(1, b"secret", [0; 16]).expect("packet fits");
     let packet = Packet::parse(&octets).expect("ours");
     let mut attrs = AttributeMap::new();
@@ -254,7 +254,7 @@ fn oversized_record_error_names_the_attribute() {
     let mut session = session();
     session.ppp.as_mut().expect("PPP is up").classes = vec![vec![1; MAX_VALUE_LEN]; 16];
     let record = Owed { session: Arc::new(session), ..Owed::clone(&pending_record(AccountingKind::Start)) };
-    let refused = build_accounting_request(&nas(), &Request::Owed(Arc::new(record), None)).map(|_| ());
+    let refused = build_accounting_request(&nas(), &Request::Owed(Arc::new(record), None), None).map(|_| ());
     assert_eq!(refused, Err(AttributeTooLong(attribute::CLASS)));
 }
 

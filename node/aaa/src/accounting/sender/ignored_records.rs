@@ -12,7 +12,7 @@ use holdfast_cluster::table::Owed;
 use super::{RequestKey, Sender};
 
 /// How long a record is retried while the servers ignore it but answer other records.
-pub const IGNORED_RECORD_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+pub(crate) const IGNORED_RECORD_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 
 /// Bounds of the exponential backoff between attempts.
 const WAIT_MIN: Duration = Duration::from_secs(1);

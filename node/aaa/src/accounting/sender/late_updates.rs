@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::Sender;
 
 /// How long a server may work on a request. This is the default `max_request_time` of FreeRADIUS.
-pub const SERVER_PROCESSING_TIME: Duration = Duration::from_secs(30);
+pub(crate) const SERVER_PROCESSING_TIME: Duration = Duration::from_secs(30);
 
 /// How long a [`DeliveryNotice::LoginWaits`] applies. The login renews it several times per second.
 const LOGIN_NOTICE_LIFETIME: Duration = Duration::from_secs(1);
@@ -83,7 +83,7 @@ pub(super) struct LateUpdates {
 }
 
 impl LateUpdates {
-    pub fn expire(&mut self, now: Duration) {
+    pub(super) fn expire(&mut self, now: Duration) {
         if now >= self.next_expiry {
             self.next_expiry = now + SERVER_PROCESSING_TIME;
             self.unanswered.retain(|_, updates| {
@@ -94,7 +94,7 @@ impl LateUpdates {
     }
 
     /// Whether a Stop may be sent while an update of its session is in flight.
-    pub fn may_overtake(&self, stop: StopProgress) -> bool {
+    pub(crate) fn may_overtake(&self, stop: StopProgress) -> bool {
         self.policy == HeldStopPolicy::Repeat && stop.login_waits_until.is_some() && !stop.is_confirmed
     }
 

@@ -79,26 +79,26 @@ pub(super) struct ServerGroup {
 }
 
 impl ServerGroup {
-    pub fn is_unresponsive(&self) -> bool {
+    pub(crate) fn is_unresponsive(&self) -> bool {
         self.is_unresponsive
     }
 
     /// Whether a request that was sent after this one has been answered.
-    pub fn is_overtaken(&self, flight: u64) -> bool {
+    pub(crate) fn is_overtaken(&self, flight: u64) -> bool {
         flight < self.last_answered
     }
 
     /// Whether no other request is in the window, or waits for it.
-    pub fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.window.is_empty() && self.ready.is_empty()
     }
 
     /// An unresponsive group gets a few updates as probes, because its records may all be bad.
-    pub fn accepts_interim(&self) -> bool {
+    pub(crate) fn accepts_interim(&self) -> bool {
         self.on.is_none() && self.interims.len() < if self.is_unresponsive { WINDOW } else { INTERIMS_MAX }
     }
 
-    pub fn enqueue(&mut self, queued: &QueuedRecord) {
+    pub(super) fn enqueue(&mut self, queued: &QueuedRecord) {
         let sequence = queued.record.sequence;
         if let Some(backoff) = queued.backoff {
             self.ignored.insert((backoff.attempts, sequence));
@@ -108,7 +108,7 @@ impl ServerGroup {
         }
     }
 
-    pub fn dequeue(&mut self, queued: &QueuedRecord) {
+    pub(crate) fn dequeue(&mut self, queued: &QueuedRecord) {
         let sequence = queued.record.sequence;
         self.ready.remove(&sequence);
         self.untried.remove(&sequence);
@@ -118,7 +118,7 @@ impl ServerGroup {
     }
 
     /// Removes the overdue requests that have been overtaken from the window. They stay in flight.
-    pub fn release_overtaken(&mut self, now: Duration) {
+    pub(crate) fn release_overtaken(&mut self, now: Duration) {
         while self.release_at().is_some_and(|at| at <= now) {
             if let Some((_, (_, RequestKey::Owed(sequence)))) = self.window.pop_first() {
                 self.report_later(now, sequence);
@@ -126,11 +126,11 @@ impl ServerGroup {
         }
     }
 
-    pub fn report_later(&mut self, now: Duration, sequence: u64) {
+    pub(crate) fn report_later(&mut self, now: Duration, sequence: u64) {
         self.unanswered.entry(sequence).or_insert(now + REPORT_AFTER);
     }
 
-    pub fn next(&self, now: Duration) -> Option<(RequestKey, Lane)> {
+    pub(super) fn next(&self, now: Duration) -> Option<(RequestKey, Lane)> {
         if let Some((number, _)) = self.on {
             return (self.in_flight == 0 && self.on_due <= now)
                 .then_some((RequestKey::On(number), Lane::Window));
@@ -146,14 +146,14 @@ impl ServerGroup {
         (self.is_window_open() && self.in_flight < IN_FLIGHT_MAX).then_some((oldest, Lane::Window))
     }
 
-    pub fn poll_timeout(&self) -> Option<Duration> {
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
         match self.on {
             Some(_) => (self.in_flight == 0).then_some(self.on_due),
             None => self.probe_at().into_iter().chain(self.release_at()).min(),
         }
     }
 
-    pub fn handle_sent(&mut self, now: Duration, key: RequestKey, lane: Lane) -> Flight {
+    pub(crate) fn handle_sent(&mut self, now: Duration, key: RequestKey, lane: Lane) -> Flight {
         self.last_flight += 1;
         self.in_flight += 1;
         if let RequestKey::Interim(number) = key {
@@ -171,13 +171,13 @@ impl ServerGroup {
     }
 
     /// Handles the end of a request, whatever its outcome.
-    pub fn handle_ended(&mut self, flight: Flight) {
+    pub(crate) fn handle_ended(&mut self, flight: Flight) {
         self.in_flight -= 1;
         self.ignored_in_flight -= usize::from(flight.lane == Lane::Ignored);
         self.window.remove(&flight.number);
     }
 
-    pub fn handle_reply(&mut self, now: Duration, key: RequestKey, flight: Flight) {
+    pub(super) fn handle_reply(&mut self, now: Duration, key: RequestKey, flight: Flight) {
         (self.is_unresponsive, self.answered_at) = (false, Some(now));
         self.congestion.on_reply(now, flight.sent);
         self.last_answered = self.last_answered.max(flight.number);
@@ -190,7 +190,7 @@ impl ServerGroup {
     }
 
     /// Handles the timeout of a request that was not overtaken.
-    pub fn handle_timeout(&mut self, now: Duration, flight: Flight) {
+    pub(super) fn handle_timeout(&mut self, now: Duration, flight: Flight) {
         if self.on.is_some() {
             self.on_wait = (self.on_wait * 2).clamp(OVERDUE_AFTER, ON_WAIT_MAX);
             self.on_due = now + self.on_wait;

@@ -5,6 +5,7 @@ use std::assert_matches;
 use holdfast_protocol::Group;
 
 use super::acknowledgement::ACKNOWLEDGING_MAX;
+use super::ignored_records::IGNORED_RECORD_TIMEOUT;
 use super::*;
 
 mod bad_records;

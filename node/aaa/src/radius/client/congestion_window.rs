@@ -8,11 +8,11 @@ use std::time::Duration;
 use super::identifiers::SOCKETS_MAX;
 
 /// The smallest window, in requests.
-pub const MIN_WINDOW: usize = 4;
+pub(crate) const MIN_WINDOW: usize = 4;
 /// The window of a server whose speed is not known.
-pub const INITIAL_WINDOW: usize = 16;
+pub(crate) const INITIAL_WINDOW: usize = 16;
 /// The largest window while requests are lost. A server with a short queue drops the excess without any delay.
-pub const LOSSY_WINDOW: usize = 256;
+pub(crate) const LOSSY_WINDOW: usize = 256;
 /// The largest window of a server that needs more than [`FAST_REPLY`].
 const SLOW_WINDOW: usize = 512;
 /// The total number of identifiers on all sockets.
@@ -39,7 +39,7 @@ const MEMORY: Duration = Duration::from_secs(10);
 
 /// The circumstances of a request's first transmission.
 #[derive(Clone, Copy, Debug)]
-pub struct Departure {
+pub(crate) struct Departure {
     pub at: Duration,
     /// The requests in flight, including this one.
     in_flight: usize,
@@ -48,7 +48,7 @@ pub struct Departure {
 
 /// The congestion window of one server or group, which begins at `INITIAL` requests.
 #[derive(Clone, Copy, Debug)]
-pub struct CongestionWindow<const INITIAL: usize = INITIAL_WINDOW> {
+pub(crate) struct CongestionWindow<const INITIAL: usize = INITIAL_WINDOW> {
     size: usize,
     replies: usize,
     /// The latency of the server without a queue.
@@ -90,12 +90,12 @@ impl<const INITIAL: usize> Default for CongestionWindow<INITIAL> {
 
 impl<const INITIAL: usize> CongestionWindow<INITIAL> {
     /// How many requests may be in flight.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.size
     }
 
     /// Records a new request, with which `in_flight` are under way.
-    pub fn on_sent(&mut self, now: Duration, in_flight: usize) -> Departure {
+    pub(crate) fn on_sent(&mut self, now: Duration, in_flight: usize) -> Departure {
         if 2 * in_flight >= self.size {
             self.valid_until = now + MEMORY;
         } else if now >= self.valid_until {
@@ -104,7 +104,7 @@ impl<const INITIAL: usize> CongestionWindow<INITIAL> {
         Departure { at: now, in_flight, replies_before: self.replies }
     }
 
-    pub fn on_reply(&mut self, now: Duration, sent: Departure) {
+    pub(crate) fn on_reply(&mut self, now: Duration, sent: Departure) {
         let latency = now.saturating_sub(sent.at);
         self.replies += 1;
         // A reply that has overtaken most others, such as a proxy's own, says nothing about their latency.
@@ -124,7 +124,7 @@ impl<const INITIAL: usize> CongestionWindow<INITIAL> {
     }
 
     /// Handles the timeout of a request after the server has answered a later one.
-    pub fn on_loss(&mut self, now: Duration, sent: Departure) {
+    pub(crate) fn on_loss(&mut self, now: Duration, sent: Departure) {
         if self.base < Duration::MAX && now > sent.at + self.tolerated() {
             (self.size, self.lossy_until) = (self.size.min(LOSSY_WINDOW), now + MEMORY);
         }

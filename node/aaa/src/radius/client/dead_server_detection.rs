@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 /// Number of consecutive timeouts after which a server is suspect.
-pub const TIMEOUTS_UNTIL_SUSPECT: u32 = 3;
+pub(crate) const TIMEOUTS_UNTIL_SUSPECT: u32 = 3;
 
 /// Whether a RADIUS server is responding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl Health {
     }
 
     /// Returns whether the server is dead and its dead time has passed.
-    pub fn may_be_tried(self, now: Duration, dead_time: Option<Duration>) -> bool {
+    pub(crate) fn may_be_tried(self, now: Duration, dead_time: Option<Duration>) -> bool {
         match (self, dead_time) {
             (Self::Dead { since }, Some(dead_time)) => now >= since + dead_time,
             _ => false,

@@ -8,7 +8,7 @@ pub const SOCKETS_MAX: u16 = 64;
 
 /// A socket and an identifier on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct SocketAndIdentifier {
+pub(crate) struct SocketAndIdentifier {
     /// Socket number, starting at 0.
     pub socket: u16,
     /// The packet's Identifier field.
@@ -17,19 +17,19 @@ pub struct SocketAndIdentifier {
 
 /// The free identifiers of one server.
 #[derive(Debug, Default)]
-pub struct IdentifierPool {
+pub(crate) struct IdentifierPool {
     free: VecDeque<SocketAndIdentifier>,
     sockets: u16,
 }
 
 impl IdentifierPool {
     /// Whether an identifier is left.
-    pub fn has_free(&self) -> bool {
+    pub(crate) fn has_free(&self) -> bool {
         !self.free.is_empty() || self.sockets < SOCKETS_MAX
     }
 
     /// Allocates an identifier. Returns `None` if all identifiers of all sockets are in use.
-    pub fn allocate(&mut self) -> Option<SocketAndIdentifier> {
+    pub(super) fn allocate(&mut self) -> Option<SocketAndIdentifier> {
         if self.free.is_empty() && self.sockets < SOCKETS_MAX {
             let socket = self.sockets;
             self.sockets += 1;
@@ -39,7 +39,7 @@ impl IdentifierPool {
     }
 
     /// Frees an identifier for another request.
-    pub fn release(&mut self, slot: SocketAndIdentifier) {
+    pub(super) fn release(&mut self, slot: SocketAndIdentifier) {
         self.free.push_back(slot);
     }
 }

@@ -22,7 +22,7 @@ const ENTRIES_MAX: usize = 128;
 type AclKey = (Direction, Family);
 
 #[derive(Debug, Default)]
-pub struct FilterCollector {
+pub(crate) struct FilterCollector {
     names: Vec<(String, FilterScope)>,
     /// The entries of each Cisco access list, with their sequence numbers.
     lists: BTreeMap<AclKey, Vec<(u32, AclEntry)>>,
@@ -34,7 +34,7 @@ pub struct FilterCollector {
 }
 
 impl FilterCollector {
-    pub fn add_name(&mut self, name: &str, scope: FilterScope) -> Result<(), &'static str> {
+    pub(crate) fn add_name(&mut self, name: &str, scope: FilterScope) -> Result<(), &'static str> {
         let named = (name.to_owned(), scope);
         if !self.names.contains(&named) {
             self.names.push(named);
@@ -43,7 +43,7 @@ impl FilterCollector {
     }
 
     /// Adds a Cisco access list entry. An entry without a sequence number follows the previous entry.
-    pub fn add_entry(
+    pub(crate) fn add_entry(
         &mut self,
         index: usize,
         list: AclKey,
@@ -66,7 +66,7 @@ impl FilterCollector {
     /// Appends a NAS-Filter-Rule value. A zero byte ends a rule, and a rule may continue in the next
     /// attribute (RFC 4849 §2). Many servers send one rule per attribute without the zero, so a value that
     /// starts with `permit` or `deny` starts a new rule.
-    pub fn add_filter_rule(&mut self, index: usize, value: &[u8]) {
+    pub(crate) fn add_filter_rule(&mut self, index: usize, value: &[u8]) {
         let (bytes, indexes) = &mut self.filter_rules;
         if value.starts_with(b"permit ") || value.starts_with(b"deny ") {
             bytes.push(0);
@@ -77,7 +77,7 @@ impl FilterCollector {
 
     /// Returns the session's filter names and inline rules. Calls `correct` with the index of each attribute
     /// that it rejects.
-    pub fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> (Vec<String>, Vec<String>) {
+    pub(super) fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> (Vec<String>, Vec<String>) {
         for entries in self.lists.values_mut() {
             entries.sort_by_key(|(sequence, _)| *sequence);
         }
@@ -105,7 +105,7 @@ impl FilterCollector {
     }
 
     /// Returns the directions and address families that the Cisco access lists cover.
-    pub fn lists(&self) -> Vec<FilterScope> {
+    pub(super) fn lists(&self) -> Vec<FilterScope> {
         let scope = |&(direction, family): &AclKey| match self.has_ipv6_list(direction) {
             true => FilterScope::of(direction, family),
             false => FilterScope::both_families(direction),

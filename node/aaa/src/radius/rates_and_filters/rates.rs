@@ -14,7 +14,7 @@ const OVERRIDDEN: &str = "another attribute of the packet sets this rate limit";
 
 /// The attribute that a limit comes from.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct RateLimitSource {
+pub(crate) struct RateLimitSource {
     /// The attribute's index among the packet's attributes.
     pub place: usize,
     /// Whether a `[[rate_attribute]]` names it.
@@ -23,7 +23,7 @@ pub struct RateLimitSource {
 
 /// Collects the rate limits of one packet. The arrays are indexed by [`Direction`].
 #[derive(Debug, Default)]
-pub struct RateCollector {
+pub(crate) struct RateCollector {
     /// The attribute that is being read.
     pub source: RateLimitSource,
     limits: [Option<RateAndBurst>; 2],
@@ -44,7 +44,7 @@ impl RateCollector {
     /// Sets the limit for a direction. A `[[rate_attribute]]` takes precedence, and otherwise the last
     /// attribute wins. A later 0 does not lift a limit, because servers for several router vendors often fill
     /// unused attributes with 0.
-    pub fn set(&mut self, direction: Direction, limit: RateAndBurst) {
+    pub(super) fn set(&mut self, direction: Direction, limit: RateAndBurst) {
         let at = direction as usize;
         let (old, new) = ((self.limits[at].unwrap_or_default(), self.sources[at]), (limit, self.source));
         let replaces = match old.1.is_configured == new.1.is_configured {
@@ -58,13 +58,13 @@ impl RateCollector {
         (self.limits[at], self.sources[at]) = (Some(winner.0), winner.1);
     }
 
-    pub fn set_all(&mut self, limits: impl IntoIterator<Item = (Direction, RateAndBurst)>) {
+    pub(crate) fn set_all(&mut self, limits: impl IntoIterator<Item = (Direction, RateAndBurst)>) {
         for (direction, limit) in limits {
             self.set(direction, limit);
         }
     }
 
-    pub fn add_scoped(&mut self, line: ScopedRateLimit) {
+    pub(crate) fn add_scoped(&mut self, line: ScopedRateLimit) {
         if line.traffic != RateLimitScope::All {
             return self.partial.push((self.source.place, line));
         }
@@ -76,17 +76,17 @@ impl RateCollector {
         self.set(line.direction, lowest);
     }
 
-    pub fn add_fallback(&mut self, direction: Direction, limit: RateAndBurst) {
+    pub(crate) fn add_fallback(&mut self, direction: Direction, limit: RateAndBurst) {
         self.fallbacks.push((direction, limit));
     }
 
-    pub fn add_ascend(&mut self, limit: RateAndBurst) {
+    pub(crate) fn add_ascend(&mut self, limit: RateAndBurst) {
         self.ascend.push(limit);
     }
 
     /// Returns the upstream and downstream limits. Calls `correct` with the index of each attribute that it
     /// ignores or rejects.
-    pub fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> [Option<RateAndBurst>; 2] {
+    pub(super) fn finish(mut self, correct: &mut impl FnMut(usize, Outcome)) -> [Option<RateAndBurst>; 2] {
         // Interpret Ascend-Data-Rate as RouterOS does: one instance applies to both directions. With two, the
         // first is for the download.
         if let (Some(&first), Some(&last)) = (self.ascend.first(), self.ascend.last()) {

@@ -13,12 +13,12 @@ use crate::radius::classification::ClassifiedAttribute;
 use crate::radius::{Attribute, AttributeValueError};
 
 /// The Framed-IP-Address value that lets the NAS select the address (RFC 2865 §5.8).
-pub const NAS_PICKS: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 254);
+pub(crate) const NAS_PICKS: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 254);
 /// The Framed-IP-Address value that lets the user select the address. Holdfast assigns a pool address in this
 /// case too.
-pub const USER_PICKS: Ipv4Addr = Ipv4Addr::BROADCAST;
+pub(crate) const USER_PICKS: Ipv4Addr = Ipv4Addr::BROADCAST;
 /// The Framed-IP-Address value for an IPv6-only session. It has no effect if the reply names a pool.
-pub const NO_IPV4: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
+pub(crate) const NO_IPV4: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 
 const NOT_A_HOST: &str = "must be a valid host address";
 const INCONSISTENT_IPV6_ADDRESS: &str =
@@ -27,7 +27,7 @@ const INCONSISTENT_IPV6_ADDRESS: &str =
 /// Reads the address attributes of a reply into a profile. Attributes that depend on each other are kept until
 /// [`Self::finish`]. Each `usize` is the attribute's index in the reply's list of [`AttributeResult`]s.
 #[derive(Debug, Default)]
-pub struct AddressAttributeReader {
+pub(crate) struct AddressAttributeReader {
     address: Option<(Ipv4Addr, usize)>,
     netmask: Option<(Ipv4Addr, usize)>,
     address6: Option<(Ipv6Addr, usize)>,
@@ -39,7 +39,10 @@ pub struct AddressAttributeReader {
 impl AddressAttributeReader {
     /// Parses one attribute into an otherwise empty profile, so that the value in a CoA or Disconnect request
     /// can be compared with the session's value. Returns `None` if the value is invalid.
-    pub fn profile_from_attribute(item: &ClassifiedAttribute<'_>, kind: Kind) -> Option<SubscriberProfile> {
+    pub(crate) fn profile_from_attribute(
+        item: &ClassifiedAttribute<'_>,
+        kind: Kind,
+    ) -> Option<SubscriberProfile> {
         let (mut network, mut profile) = (Self::default(), SubscriberProfile::default());
         let outcome = network.apply(0, &item.value, kind, &mut profile);
         let mut findings = [AttributeResult { item: item.clone(), outcome }];
@@ -48,7 +51,7 @@ impl AddressAttributeReader {
     }
 
     /// Applies one attribute. `index` is its index in the results.
-    pub fn apply(
+    pub(crate) fn apply(
         &mut self,
         index: usize,
         a: &Attribute<'_>,
@@ -109,7 +112,7 @@ impl AddressAttributeReader {
     }
 
     /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
-    pub fn finish(self, profile: &mut SubscriberProfile, findings: &mut [AttributeResult<'_>]) {
+    pub(crate) fn finish(self, profile: &mut SubscriberProfile, findings: &mut [AttributeResult<'_>]) {
         profile.service.mtu = self.mtu;
         if let Some((address, index)) = self.address6
             && !set_address6(profile, address)

@@ -9,11 +9,11 @@ use crate::radius::Attribute;
 use crate::radius::attribute_results::{AttributeResult, Outcome};
 
 /// The values of MS-MPPE-Encryption-Policy.
-pub const ALLOWED: u32 = 1;
-pub const REQUIRED: u32 = 2;
+pub(crate) const ALLOWED: u32 = 1;
+pub(crate) const REQUIRED: u32 = 2;
 
 /// The bit of MS-MPPE-Encryption-Types for 128-bit keys.
-pub const TYPE_128: u32 = 4;
+pub(crate) const TYPE_128: u32 = 4;
 
 const OTHER_MODE: &str = "Holdfast supports only stateless MPPE with 128-bit keys";
 

@@ -9,7 +9,7 @@ const MS_CHAP_SUCCESS: usize = 42;
 
 /// Extracts the authenticator response from MS-CHAP2-Success, without the identifier and the message
 /// (RFC 2548 §2.3.3).
-pub fn success(a: &Attribute<'_>) -> Result<Vec<u8>, AttributeValueError> {
+pub(super) fn success(a: &Attribute<'_>) -> Result<Vec<u8>, AttributeValueError> {
     let proof = a.value.get(1..1 + MS_CHAP_SUCCESS);
     proof
         .filter(|proof| proof.starts_with(b"S=") && proof[2..].iter().all(u8::is_ascii_hexdigit))
@@ -19,14 +19,14 @@ pub fn success(a: &Attribute<'_>) -> Result<Vec<u8>, AttributeValueError> {
 
 /// The content of MS-CHAP-Error (RFC 2548 §2.1.5).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MsChapError {
+pub(crate) struct MsChapError {
     pub code: u16,
     pub message: Vec<u8>,
 }
 
 /// Parses the MS-CHAP-Error of an Access-Reject: an identifier, followed by
 /// `E=NUMBER R=... C=... V=3 M=TEXT`.
-pub fn error(packet: &Packet<'_>) -> Option<MsChapError> {
+pub(super) fn error(packet: &Packet<'_>) -> Option<MsChapError> {
     let mut inside = packet.attributes().flat_map(|attribute| attribute.of_vendor().collect::<Vec<_>>());
     let error = inside.find(|a| a.vendor == Some(vendor::MICROSOFT) && a.kind == microsoft::MS_CHAP_ERROR)?;
     let text = error.value.get(1..)?;

@@ -12,7 +12,7 @@ const FORMAT: &str = "must be \"PREFIX/LENGTH GATEWAY METRIC\"";
 const UNUSED_WORDS: &str = "the route applies, but further words such as a name or a second metric do not";
 
 /// Maximum routes per subscriber. Further routes are reported as invalid.
-pub const ROUTES_MAX: usize = 64;
+pub(crate) const ROUTES_MAX: usize = 64;
 
 /// Parses `PREFIX[/LENGTH] [GATEWAY [METRIC ...]]` (RFC 2865 §5.22), or Cisco's `PREFIX MASK ...`. The
 /// gateway is ignored, because the subscriber is always the next hop.

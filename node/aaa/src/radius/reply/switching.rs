@@ -14,7 +14,7 @@ const NO_LNS: &str = "asks for tunnel switching, but the reply names no usable L
 const NOT_READ: &str = "tunnel switching does not use this attribute";
 
 /// Returns the next LNSs to try, if any, and sets the outcome of all tunnel attributes.
-pub fn read(findings: &mut [AttributeResult<'_>], may_switch: bool) -> Vec<NextLns> {
+pub(super) fn read(findings: &mut [AttributeResult<'_>], may_switch: bool) -> Vec<NextLns> {
     let is_about_tunnels = |finding: &&mut AttributeResult<'_>| {
         matches!(finding.item.action, Action::Tunnel { .. }) && finding.outcome == Outcome::Applied
     };

@@ -14,7 +14,7 @@ pub fn interim_interval(a: &Attribute<'_>) -> Result<u32, AttributeValueError> {
 }
 
 /// Merges a timeout attribute into `seconds`. The shortest timeout applies, and 0 means no limit (S-156).
-pub fn merge_timeout(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), AttributeValueError> {
+pub(crate) fn merge_timeout(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), AttributeValueError> {
     let both = [*seconds, a.u32()?].into_iter();
     *seconds = both.filter(|seconds| *seconds != 0).min().unwrap_or(0);
     Ok(())
@@ -22,7 +22,7 @@ pub fn merge_timeout(seconds: &mut u32, a: &Attribute<'_>) -> Result<(), Attribu
 
 /// Parses an expiry date and returns it, in seconds since 1970. Updates `earliest`, because the earliest date
 /// applies.
-pub fn merge_expiry(
+pub(crate) fn merge_expiry(
     earliest: &mut Option<u64>,
     a: &Attribute<'_>,
     zone: TimeZoneFn,

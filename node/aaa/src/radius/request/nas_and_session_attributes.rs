@@ -74,7 +74,7 @@ pub fn nas_attributes(packet: &mut Builder, nas: &NasIdentity) {
 }
 
 /// Appends the NAS, session and tunnel attributes that Access-Requests and Accounting-Requests share.
-pub fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &ReportedSessionInfo<'_>) {
+pub(crate) fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &ReportedSessionInfo<'_>) {
     let row = facts.row;
     nas_attributes(packet, nas);
     packet

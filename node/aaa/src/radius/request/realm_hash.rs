@@ -2,11 +2,11 @@
 
 /// One of 256 classes of realms. Subscribers can invent any number of realms, but not of classes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RealmHash(u8);
+pub(crate) struct RealmHash(u8);
 
 impl RealmHash {
     /// Takes the realm from `user@realm`, `realm/user` or `realm\user`.
-    pub fn of(name: &[u8]) -> Self {
+    pub(crate) fn of(name: &[u8]) -> Self {
         let suffix = name.iter().rposition(|byte| *byte == b'@').map(|at| &name[at + 1..]);
         let prefix = || name.iter().position(|byte| b"/\\".contains(byte)).map(|at| &name[..at]);
         let realm = suffix.or_else(prefix).unwrap_or_default();

@@ -12,7 +12,7 @@ use crate::load::read::{RawValue, Scalar, Section};
 
 /// The prefix of the `token_hash` of an account with limits. A release that knows no limits rejects this prefix,
 /// so deleting the keys that it complains about cannot give the token more rights.
-pub const LIMITED_TOKEN_SCHEME: &str = "limited-sha256";
+pub(crate) const LIMITED_TOKEN_SCHEME: &str = "limited-sha256";
 
 section! {
     /// The limits of an account. The default is none.

@@ -12,10 +12,10 @@ const SERVED_PER_TURN: usize = 16;
 
 /// A control thread admits no new tunnel while more packets than this wait for it. A longer queue would delay the
 /// HELLOs of established tunnels, and make admitted calls time out.
-pub const CONTROL_WAITING_MAX: usize = 256;
+pub(crate) const CONTROL_WAITING_MAX: usize = 256;
 
 /// Serves the SCCRQs that have waited and can be admitted now. Any shard may take them.
-pub fn serve_waiting(shard: &ShardContext) {
+pub(crate) fn serve_waiting(shard: &ShardContext) {
     if exceeded_backlog_limit(shard).is_some() {
         return;
     }

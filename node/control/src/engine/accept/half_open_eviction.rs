@@ -15,7 +15,7 @@ const HALF_OPEN_EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Evicts this shard's half-open tunnels whose LACs have not answered in time, if queued SCCRQs need their slots. A
 /// forged SCCRQ is never followed by an answer.
-pub fn evict_half_open(shard: &ShardContext) {
+pub(crate) fn evict_half_open(shard: &ShardContext) {
     let (shared, now) = (&shard.shared, shard.now().monotonic);
     let mut half_open = shard.half_open.borrow_mut();
     let source = |tunnel| {

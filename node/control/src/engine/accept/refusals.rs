@@ -131,7 +131,7 @@ pub(super) fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rej
 }
 
 /// Records a refused LAC or call in the call history.
-pub fn record_refusal(
+pub(crate) fn record_refusal(
     shared: &ControlPlaneState,
     lac: SocketAddr,
     host_name: &[u8],

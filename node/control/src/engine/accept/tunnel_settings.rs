@@ -38,7 +38,7 @@ pub(in crate::engine) fn protocol_secret(secret: &holdfast_config::Secret) -> ho
 }
 
 /// The settings of a tunnel of this profile. A restored tunnel takes its challenge from its row.
-pub fn settings(config: &Config, profile: &str, challenge: Option<[u8; 16]>) -> Settings {
+pub(crate) fn settings(config: &Config, profile: &str, challenge: Option<[u8; 16]>) -> Settings {
     let lac = config.lac_named(profile);
     Settings {
         host_name: config.node.host_name.clone().into_bytes(),
@@ -65,7 +65,7 @@ pub fn settings(config: &Config, profile: &str, challenge: Option<[u8; 16]>) -> 
 }
 
 /// The settings of a PPP link in a tunnel of this profile.
-pub fn link_config(config: &Config, profile: &str) -> Arc<LinkConfig> {
+pub(crate) fn link_config(config: &Config, profile: &str) -> Arc<LinkConfig> {
     let lac = config.lac_named(profile);
     let auth = lac.and_then(|lac| lac.auth.as_ref()).unwrap_or(&config.ppp.auth);
     let link = LinkConfig {

@@ -14,7 +14,7 @@ const LOG_TARGET: &str = "holdfast::actors::dialler::dns";
 
 /// The addresses of an endpoint, as far as they are known.
 #[derive(Debug, Default)]
-pub struct ResolvedAddresses {
+pub(crate) struct ResolvedAddresses {
     /// The addresses of an IP version that this node listens on.
     pub addresses: Vec<SocketAddr>,
     /// Whether a DNS lookup is pending and has not timed out.
@@ -24,7 +24,7 @@ pub struct ResolvedAddresses {
 }
 
 /// Returns the cached addresses, and starts a DNS lookup if the cache needs one. It never blocks.
-pub fn resolve(shard: &ShardContext, endpoint: &LnsAddressOrHostname) -> ResolvedAddresses {
+pub(crate) fn resolve(shard: &ShardContext, endpoint: &LnsAddressOrHostname) -> ResolvedAddresses {
     let shared = &shard.shared;
     if let Some(host) = endpoint.host() {
         let lookup = endpoints(shared).names.refresh(shared.now().monotonic, host);
@@ -38,7 +38,7 @@ pub fn resolve(shard: &ShardContext, endpoint: &LnsAddressOrHostname) -> Resolve
 }
 
 /// Returns the cached addresses without starting a lookup.
-pub fn cached(shared: &ControlPlaneState, endpoint: &LnsAddressOrHostname) -> ResolvedAddresses {
+pub(crate) fn cached(shared: &ControlPlaneState, endpoint: &LnsAddressOrHostname) -> ResolvedAddresses {
     let Some(host) = endpoint.host() else {
         return ResolvedAddresses {
             addresses: endpoint.address().into_iter().collect(),

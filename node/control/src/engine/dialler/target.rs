@@ -18,7 +18,7 @@ const RELAY_NOTHING: RelayOptions = RelayOptions { numbers: false, line: false, 
 
 /// An LNS that may take a session, and how it is dialled.
 #[derive(Clone, Debug)]
-pub struct TargetLns {
+pub(crate) struct TargetLns {
     /// The name of the `[[forward]]` or `[[site]]`, or a name derived from a Tunnel-Assignment-ID.
     pub name: String,
     /// The endpoint as the configuration or the RADIUS server specifies it.
@@ -52,7 +52,7 @@ pub(super) enum TunnelSharing {
 
 impl TargetLns {
     /// The targets of a `[[forward]]`, in order of preference.
-    pub fn for_forward(forward: &ForwardConfig) -> Vec<Self> {
+    pub(crate) fn for_forward(forward: &ForwardConfig) -> Vec<Self> {
         let target = |(preference, endpoint): (u32, &LnsAddressOrHostname)| Self {
             name: forward.name.clone(),
             endpoint: endpoint.clone(),
@@ -68,7 +68,7 @@ impl TargetLns {
     }
 
     /// The targets of a `[[site]]`.
-    pub fn for_site(site: &SiteConfig) -> Vec<Self> {
+    pub(crate) fn for_site(site: &SiteConfig) -> Vec<Self> {
         let target = |endpoint: &LnsAddressOrHostname| Self {
             name: site.name.clone(),
             endpoint: endpoint.clone(),
@@ -84,7 +84,7 @@ impl TargetLns {
     }
 
     /// The target of a `[[pseudowire]]` whose peer this node dials.
-    pub fn for_pseudowire(config: &Config, wire: &PseudowireConfig) -> Option<Self> {
+    pub(crate) fn for_pseudowire(config: &Config, wire: &PseudowireConfig) -> Option<Self> {
         let (lac, address) =
             (config.lac_named(wire.lac.as_ref()?)?, SocketAddr::new(wire.peer?, wire.peer_port));
         let offer =
@@ -116,7 +116,7 @@ impl TargetLns {
     }
 
     /// A target that a RADIUS server has specified.
-    pub fn from_radius(next: NextLns) -> Self {
+    pub(crate) fn from_radius(next: NextLns) -> Self {
         Self {
             name: match next.assignment.as_str() {
                 "" => RADIUS_TUNNEL_NAME.to_owned(),
@@ -134,13 +134,13 @@ impl TargetLns {
     }
 
     /// Returns a copy of this target with the given resolved address.
-    pub fn with_address(&self, address: Option<SocketAddr>) -> Self {
+    pub(crate) fn with_address(&self, address: Option<SocketAddr>) -> Self {
         Self { address, ..self.clone() }
     }
 
     /// Adds this LNS at `address` to `listed`, unless another endpoint has already resolved to the same
     /// tunnel.
-    pub fn list_at(&self, address: SocketAddr, listed: &mut Vec<Self>) {
+    pub(crate) fn list_at(&self, address: SocketAddr, listed: &mut Vec<Self>) {
         let new = self.with_address(Some(address));
         if !listed.iter().any(|known| known.is_same_tunnel(&new)) {
             listed.push(new);
@@ -148,12 +148,12 @@ impl TargetLns {
     }
 
     /// `None` until the endpoint's DNS name is resolved.
-    pub fn destination(&self) -> Option<TunnelDestination> {
+    pub(crate) fn destination(&self) -> Option<TunnelDestination> {
         Some(TunnelDestination::new(&self.name, self.address?, &self.offer))
     }
 
     /// Whether both targets would use the same tunnel.
-    pub fn is_same_tunnel(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_tunnel(&self, other: &Self) -> bool {
         self.address == other.address
             && (self.address.is_some() || self.endpoint == other.endpoint)
             && (&self.name, &self.offer) == (&other.name, &other.offer)

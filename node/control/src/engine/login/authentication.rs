@@ -32,7 +32,7 @@ use radius_reject_messages::{FAILED, denial_for_reject, denial_for_request_error
 /// Starts authentication. Returns the result for a local user, or sends an Access-Request and returns `None`.
 /// The RADIUS reply reaches the session as [`SessionCommand::Judged`], unless `wanted` is dropped first. Log
 /// lines go into `span`.
-pub fn begin(
+pub(crate) fn begin(
     shard: &ShardContext,
     ids: SessionIds,
     (question, wanted): (u64, Weak<()>),
@@ -92,7 +92,7 @@ pub fn begin(
 }
 
 /// Turns the RADIUS answer for a pending login into a decision.
-pub fn finish(
+pub(crate) fn finish(
     shared: &ControlPlaneState,
     ids: SessionIds,
     answered: &AccessRequestResult,

@@ -23,7 +23,8 @@ use tracing::span::EnteredSpan;
 
 use super::{ipv6_prefixes, profile_and_network_checks, sessions_per_user};
 use crate::engine::ControlPlaneState;
-pub use ipv4_address::{address_refused, allocation_request, release};
+pub(crate) use ipv4_address::release;
+pub(crate) use ipv4_address::{address_refused, allocation_request};
 use ipv4_address::{assign, horizon, reused_networks};
 
 const LOG_TARGET: &str = "holdfast::actors::subscriber";
@@ -32,7 +33,7 @@ const LOG_TARGET: &str = "holdfast::actors::subscriber";
 pub(super) const NO_ADDRESS: &str = "No address available";
 
 /// Authenticates a local user, and finds an address. What is logged goes into `span`.
-pub fn authenticate_local(
+pub(crate) fn authenticate_local(
     shared: &ControlPlaneState,
     ids: SessionIds,
     request: &AuthRequest,
@@ -48,7 +49,7 @@ pub fn authenticate_local(
 }
 
 /// Finds an address and prefixes for an authenticated subscriber, who sent `name`.
-pub fn grant(
+pub(crate) fn grant(
     shared: &ControlPlaneState,
     ids: SessionIds,
     name: &[u8],

@@ -17,7 +17,7 @@ use crate::engine::ControlPlaneState;
 ///
 /// # Errors
 /// The subscriber would have no address, or is online already and may not log in twice.
-pub fn admit(
+pub(crate) fn admit(
     shared: &ControlPlaneState,
     space: AddressSpace<'_>,
     ids: SessionIds,

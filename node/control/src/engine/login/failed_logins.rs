@@ -32,7 +32,7 @@ const STOP_TOKEN: u64 = 1 << 61;
 
 /// The calls of a shard that are accepted but not open. Each has a session actor, which bounds their number.
 #[derive(Debug, Default)]
-pub struct AcceptedLogins {
+pub(crate) struct AcceptedLogins {
     calls: BTreeMap<SessionIds, Box<AcceptedLogin>>,
     /// Each Stop in flight holds a reference.
     in_flight: Arc<()>,
@@ -53,19 +53,19 @@ struct AcceptedLogin {
 
 impl AcceptedLogins {
     /// Follows a row that the session proposes, or from which it restarts after the table has refused one.
-    pub fn follow(&mut self, ids: SessionIds, row: &SessionRow) {
+    pub(crate) fn follow(&mut self, ids: SessionIds, row: &SessionRow) {
         if let Some(login) = self.calls.get_mut(&ids) {
             login.is_opening = row.ppp.is_some();
         }
     }
 
-    pub fn forget(&mut self, ids: SessionIds) {
+    pub(crate) fn forget(&mut self, ids: SessionIds) {
         self.calls.remove(&ids);
     }
 }
 
 /// Remembers the answer to the login of a call that has never opened, if it is an Access-Accept.
-pub fn note_answer(
+pub(crate) fn note_answer(
     shard: &ShardContext,
     ids: SessionIds,
     row: &Arc<SessionRow>,
@@ -93,7 +93,7 @@ pub fn note_answer(
 }
 
 /// Sends the Stop, if one is due, of a call that the table has removed.
-pub fn on_call_ended(shard: &ShardContext, ids: SessionIds) {
+pub(crate) fn on_call_ended(shard: &ShardContext, ids: SessionIds) {
     let login = shard.accepted_logins.borrow_mut().calls.remove(&ids);
     let Some(login) = login.filter(|login| !login.is_opening) else { return };
     let (config, metrics) = (shard.shared.config.load(), shard.shared.metrics.clone());

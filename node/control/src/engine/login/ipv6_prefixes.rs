@@ -21,7 +21,7 @@ const LOG_TARGET: &str = "holdfast::actors::prefixes";
 
 /// The IPv6 prefixes that a login gets.
 #[derive(Debug, Default)]
-pub struct AssignedPrefixes {
+pub(crate) struct AssignedPrefixes {
     /// The link prefix and the delegated one.
     pub pair: SessionPrefixes,
     /// The session that the login replaces, for its address or for a prefix.
@@ -32,7 +32,7 @@ pub struct AssignedPrefixes {
 
 /// Assigns a session's prefixes. If a prefix is not available, the subscriber goes without it and keeps IPv4.
 /// `displaced` is the session that the login replaces for its IPv4 address.
-pub fn assign(
+pub(crate) fn assign(
     shared: &ControlPlaneState,
     space: AddressSpace<'_>,
     claim: FixedAddressClaim<'_>,
@@ -110,7 +110,7 @@ fn reserve(
 }
 
 /// The prefixes of a session that another user had until recently.
-pub fn reused_prefixes(
+pub(crate) fn reused_prefixes(
     shared: &ControlPlaneState,
     vrf: VrfId,
     user: &str,
@@ -130,7 +130,7 @@ pub fn reused_prefixes(
 }
 
 /// Records that the table has rejected the prefixes reserved for this session. The next attempt gets different ones.
-pub fn refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
+pub(crate) fn refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
     let vrf = shared.directory.vrfs().granted((tunnel, session));
     let now = shared.now().monotonic;
     let index = shared.table.published().applied();
@@ -140,7 +140,7 @@ pub fn refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId)
 }
 
 /// Frees the prefixes that were reserved but never confirmed, when the session's actor stops.
-pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
+pub(crate) fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
     let vrf = shared.directory.vrfs().granted((tunnel, session));
     let mut all = shared.subscribers.lock_prefixes();
     let prefixes = all.of(vrf);
@@ -148,7 +148,7 @@ pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId)
 }
 
 /// Maps a session's IPv6 counter to the node's counter.
-pub const fn counter(counter: ipv6::Ipv6Counter) -> Counter {
+pub(crate) const fn counter(counter: ipv6::Ipv6Counter) -> Counter {
     use ipv6::Ipv6Counter as Ipv6;
     match counter {
         Ipv6::RouterAdvertisements => Counter::RouterAdvertisements,

@@ -27,7 +27,7 @@ const LOG_TARGET: &str = "holdfast::actors::claims";
 ///
 /// # Errors
 /// The session limit is reached, or a network cannot be assigned.
-pub fn check(
+pub(crate) fn check(
     shared: &ControlPlaneState,
     space: AddressSpace<'_>,
     ids: SessionIds,

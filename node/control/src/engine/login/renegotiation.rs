@@ -11,7 +11,11 @@ use holdfast_telemetry::metrics::Counter;
 use crate::engine::ControlPlaneState;
 
 /// Refuses another user name. Only the server knows whether two spellings mean one account, so they must be equal.
-pub fn check_user(shared: &ControlPlaneState, before: &PppRow, name: &[u8]) -> Result<(), LoginDenial> {
+pub(crate) fn check_user(
+    shared: &ControlPlaneState,
+    before: &PppRow,
+    name: &[u8],
+) -> Result<(), LoginDenial> {
     match before.user == name {
         true => Ok(()),
         // The text goes into the first user's history, so it must not name the second user.
@@ -20,7 +24,7 @@ pub fn check_user(shared: &ControlPlaneState, before: &PppRow, name: &[u8]) -> R
 }
 
 /// Gives the new login the identity of the session's Start, by which the server finds the session's bill.
-pub fn keep_identity(
+pub(crate) fn keep_identity(
     shared: &ControlPlaneState,
     before: &PppRow,
     new: &mut RadiusIdentity,
@@ -45,7 +49,7 @@ pub fn keep_identity(
 }
 
 /// Counts a refused login and returns its denial, which is temporary because a new call can succeed.
-pub fn denial(shared: &ControlPlaneState, how: &str) -> LoginDenial {
+pub(crate) fn denial(shared: &ControlPlaneState, how: &str) -> LoginDenial {
     shared.metrics.count(Counter::RenegotiationsRefused);
     let detail = format!("the CPE logged in again within its call {how}; it must place a new call");
     LoginDenial { is_temporary: true, ..LoginDenial::new("Please reconnect", Why::Refused, detail) }

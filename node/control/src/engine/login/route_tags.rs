@@ -13,7 +13,7 @@ use crate::engine::ControlPlaneState;
 const LOG_TARGET: &str = "holdfast::engine::route_tags";
 
 /// Also removes the tags while the session table cannot store them. Earlier releases accept such logins too.
-pub fn admit(shared: &ControlPlaneState, space: AddressSpace<'_>, profile: &mut SubscriberProfile) {
+pub(super) fn admit(shared: &ControlPlaneState, space: AddressSpace<'_>, profile: &mut SubscriberProfile) {
     let can_store = shared.table.published().version() >= ROUTE_TAGS_FROM;
     let pools = LazyCell::new(|| space.networks());
     for (Route { net, .. }, tag) in &profile.route_tags {

@@ -10,7 +10,7 @@ use holdfast_telemetry::metrics::{Counter, Limit};
 use crate::engine::ControlPlaneState;
 
 /// How many sessions the user has open besides `ids`.
-pub fn other_sessions(shared: &ControlPlaneState, ids: SessionIds, name: &[u8]) -> u32 {
+pub(crate) fn other_sessions(shared: &ControlPlaneState, ids: SessionIds, name: &[u8]) -> u32 {
     let users = shared.subscribers.users.load();
     if !users.same_user().is_case_sensitive(name) {
         let spellings = users.same_user().spellings(name);
@@ -23,7 +23,7 @@ pub fn other_sessions(shared: &ControlPlaneState, ids: SessionIds, name: &[u8]) 
 }
 
 /// The message for a rejected subscriber, and the reason for support staff.
-pub fn denial(rejection: &Rejection) -> LoginDenial {
+pub(crate) fn denial(rejection: &Rejection) -> LoginDenial {
     let (why, detail) = match rejection {
         Rejection::UnknownUser => (Why::UnknownUser, String::new()),
         Rejection::WrongPassword => (Why::WrongPassword, String::new()),
@@ -33,7 +33,7 @@ pub fn denial(rejection: &Rejection) -> LoginDenial {
 }
 
 /// Counts a rejection by its cause.
-pub fn count_rejection(shared: &ControlPlaneState, rejection: &Rejection) {
+pub(crate) fn count_rejection(shared: &ControlPlaneState, rejection: &Rejection) {
     match rejection {
         Rejection::TooManySessions { .. } => {
             shared.metrics.count(Counter::AuthSessionLimit);

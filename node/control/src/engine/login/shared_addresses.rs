@@ -24,7 +24,7 @@ use crate::engine::ControlPlaneState;
 ///
 /// # Errors
 /// Several lines share one of the addresses, and this login cannot join them. Or the line cannot be bonded.
-pub fn admit(
+pub(crate) fn admit(
     shared: &ControlPlaneState,
     ids: SessionIds,
     name: &[u8],
@@ -58,7 +58,12 @@ pub fn admit(
 
 /// Whether the login `ids` shares `net` with the session that the pools know as its holder. It then needs no
 /// reservation, and replaces no session.
-pub fn joins(shared: &ControlPlaneState, ids: SessionIds, net: IpNet, holder: Option<SessionIds>) -> bool {
+pub(crate) fn joins(
+    shared: &ControlPlaneState,
+    ids: SessionIds,
+    net: IpNet,
+    holder: Option<SessionIds>,
+) -> bool {
     let vrf = shared.directory.vrfs().granted(ids);
     let lines = shared.directory.customer_lines();
     // A line that authenticates again may be that holder itself.
@@ -70,7 +75,7 @@ pub fn joins(shared: &ControlPlaneState, ids: SessionIds, net: IpNet, holder: Op
 }
 
 /// The session of another tunnel that has the address or a prefix of this uncommitted row, and shares with no line.
-pub fn rival(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) -> Option<SessionIds> {
+pub(crate) fn rival(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) -> Option<SessionIds> {
     let directory = &shared.directory;
     let vrf = directory.vrfs().granted((tunnel, row.id()?));
     let of_address = address(row).into_iter().flat_map(|address| directory.holders_in(vrf, address));

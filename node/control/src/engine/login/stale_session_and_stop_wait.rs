@@ -43,7 +43,7 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a call waits before it is authenticated. The delay is zero unless its line redials too often.
-pub fn throttle_login(
+pub(crate) fn throttle_login(
     shared: &ControlPlaneState,
     tunnel: TunnelId,
     row: &SessionRow,
@@ -267,7 +267,7 @@ fn find_earlier_session(
 }
 
 /// Notifies this node and the other members that the subscriber of a probed session has replied.
-pub fn broadcast_liveness(shared: &ControlPlaneState, ids: SessionIds) {
+pub(crate) fn broadcast_liveness(shared: &ControlPlaneState, ids: SessionIds) {
     if let Some(facts) = shared.directory.session(ids.0, ids.1) {
         let now = shared.now().monotonic.as_millis();
         facts.shared.note_received(u64::try_from(now).unwrap_or(u64::MAX));

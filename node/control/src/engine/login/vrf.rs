@@ -12,7 +12,7 @@ use holdfast_telemetry::metrics::Counter;
 use crate::engine::ControlPlaneState;
 
 /// Selects the VRF for a profile whose policies have been applied. All later logins of the call must have the same VRF.
-pub fn admit<'c>(
+pub(super) fn admit<'c>(
     shared: &ControlPlaneState,
     config: &'c Config,
     ids: SessionIds,

@@ -20,7 +20,7 @@ use crate::engine::ControlPlaneState;
 
 /// The policy of one tunnel. It reads the configuration for each request, so that a reload applies to existing tunnels.
 #[derive(Debug)]
-pub struct ConfiguredPseudowirePolicy {
+pub(crate) struct ConfiguredPseudowirePolicy {
     pub shared: Arc<ControlPlaneState>,
     pub tunnel: TunnelId,
 }

@@ -20,7 +20,7 @@ fn display_name(name: &str) -> String {
 }
 
 /// The PPP settings for a site. If the site was removed from the configuration, its tunnel is about to be closed.
-pub fn link_config(config: &Config, name: &str) -> LinkConfig {
+pub(crate) fn link_config(config: &Config, name: &str) -> LinkConfig {
     let common = accept::link_config(config, name);
     let site = config.site(name);
     let login = site.map(|site| Login::new(site.user.as_bytes(), Secret::new(site.password.expose())));

@@ -63,7 +63,7 @@ pub fn find(name: &str, accepts: impl Fn(u32) -> bool) -> SocketSearchResult {
 }
 
 /// Like [`find`], but tries only the plain name and never waits.
-pub fn find_at_once(name: &str) -> Option<Socket> {
+pub(crate) fn find_at_once(name: &str) -> Option<Socket> {
     let (socket, user) = connect(name, None).ok()?;
     is_trusted_user(user).then_some(socket)
 }

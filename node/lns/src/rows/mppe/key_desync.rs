@@ -26,7 +26,7 @@ pub fn is_decryption_error(frame: &[u8]) -> bool {
 /// former reports an error for nearly every packet. This happens after more than 2,048 consecutive lost
 /// packets, and only a new login repairs it.
 #[derive(Debug)]
-pub struct KeyDesyncDetector {
+pub(crate) struct KeyDesyncDetector {
     since: Duration,
     last: Duration,
     count: u64,
@@ -35,12 +35,12 @@ pub struct KeyDesyncDetector {
 
 impl KeyDesyncDetector {
     /// Starts counting. `sent` is the number of packets that the session has sent so far.
-    pub fn new(now: Duration, sent: u64) -> Self {
+    pub(crate) fn new(now: Duration, sent: u64) -> Self {
         Self { since: now, last: now, count: 0, sent_before: sent }
     }
 
     /// Counts an error report, and returns whether the peer has lost key synchronization.
-    pub fn note(&mut self, now: Duration, sent: u64) -> bool {
+    pub(crate) fn note(&mut self, now: Duration, sent: u64) -> bool {
         if now >= self.last + ERROR_RESET_TIMEOUT {
             *self = Self::new(now, sent);
         }

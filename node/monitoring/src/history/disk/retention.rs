@@ -16,7 +16,7 @@ use crate::history::CallRecord;
 const EXPIRY_DELAY_MS: u64 = 30 * 60 * 1000;
 
 /// How often expired records are deleted, by the wall clock.
-pub const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The retention limits of the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct Retention {
 
 impl Retention {
     /// Records of calls that ended before this time have expired. Both times are milliseconds since 1970.
-    pub fn expired_before(&self, now_ms: u64) -> u64 {
+    pub(crate) fn expired_before(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.keep.as_millis() as u64)
     }
 }

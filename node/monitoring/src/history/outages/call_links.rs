@@ -13,13 +13,13 @@ const CLOCK_SKEW_S: u64 = 5;
 
 /// What a call is evidence of.
 #[derive(Debug)]
-pub struct Suspects {
+pub(crate) struct Suspects {
     outages: Vec<Key>,
     disconnect: Option<Disconnect>,
 }
 
 impl Suspects {
-    pub fn of(call: &Call<'_>) -> Self {
+    pub(super) fn of(call: &Call<'_>) -> Self {
         let key = |input| match input {
             Input::Failed(failure) => Some(failure.key),
             _ => None,
@@ -28,12 +28,12 @@ impl Suspects {
     }
 
     /// Whether the event fits the call, apart from the time.
-    pub fn include(&self, event: &TimelineEvent) -> bool {
+    pub(super) fn include(&self, event: &TimelineEvent) -> bool {
         self.outage(event).is_some() || self.is_mass_disconnect(event)
     }
 
     /// Prefers the outage, which has the cause and the end. `events` has the oldest first.
-    pub fn find<'a>(&self, over_s: u64, events: &'a [TimelineEvent]) -> Option<&'a TimelineEvent> {
+    pub(super) fn find<'a>(&self, over_s: u64, events: &'a [TimelineEvent]) -> Option<&'a TimelineEvent> {
         let during = |skew_s: u64| {
             events.iter().rev().filter(move |it| {
                 it.at_unix_s <= over_s + skew_s

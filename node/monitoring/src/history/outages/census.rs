@@ -18,7 +18,7 @@ use crate::history::CallRecord;
 const STALLED_SETUP_MS: u64 = 5_000;
 
 /// Also returns a record of each tunnel whose setup has stalled. The call history has none of those.
-pub fn take(shared: &NodeHandles) -> (Census, BTreeMap<TunnelId, CallRecord>) {
+pub(super) fn take(shared: &NodeHandles) -> (Census, BTreeMap<TunnelId, CallRecord>) {
     let (config, table) = (shared.config.load(), shared.table.published());
     let mut census = Census {
         is_current: table.caught_up()

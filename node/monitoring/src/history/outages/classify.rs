@@ -18,7 +18,7 @@ use super::rules::{Kind, lac_name};
 use crate::history::CallRecord;
 
 /// The subject of the problems of `[[user]]` logins.
-pub const LOCAL_USERS: &str = "local users";
+pub(crate) const LOCAL_USERS: &str = "local users";
 /// A shorter prefix in `addresses` describes the Internet rather than a carrier's LACs.
 const LISTED_PREFIX_MIN: u8 = 8;
 /// The refusals that an operator has asked for.
@@ -31,7 +31,7 @@ const PLANNED_REFUSALS: [CallRefusal; 4] = [
 
 /// What has accepted a login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AcceptedBy {
+pub(crate) enum AcceptedBy {
     LocalUsers,
     Radius,
     NextLns,
@@ -42,7 +42,7 @@ pub enum AcceptedBy {
 
 /// A call or a tunnel, with what is known about its LAC.
 #[derive(Debug)]
-pub struct Call<'a> {
+pub(super) struct Call<'a> {
     config: &'a Config,
     record: &'a CallRecord,
     address: IpAddr,
@@ -54,7 +54,7 @@ pub struct Call<'a> {
 
 impl<'a> Call<'a> {
     /// Returns `None` for sites and pseudowires, which have their own problems.
-    pub fn new(config: &'a Config, known: &KnownLacs, record: &'a CallRecord) -> Option<Self> {
+    pub(super) fn new(config: &'a Config, known: &KnownLacs, record: &'a CallRecord) -> Option<Self> {
         let address = record.lac_address()?;
         let (lac, profile) = (lac_name(&record.lac, address), config.lac(&record.lac, address));
         let is_known = known.contains(&lac) || profile.is_some_and(|profile| is_listed(profile, address));
@@ -63,7 +63,7 @@ impl<'a> Call<'a> {
     }
 
     /// Classifies an ended or refused call. `serial` must differ for each.
-    pub fn ended(&self, serial: u64) -> Vec<Input> {
+    pub(super) fn ended(&self, serial: u64) -> Vec<Input> {
         let (record, why) = (self.record, self.record.why());
         let is_planned = PLANNED_REFUSALS
             .iter()
@@ -92,7 +92,7 @@ impl<'a> Call<'a> {
     }
 
     /// Returns `None` for a call that was never online.
-    pub fn disconnect(&self) -> Option<Disconnect> {
+    pub(super) fn disconnect(&self) -> Option<Disconnect> {
         self.record.was_online().then(|| Disconnect {
             lac: self.lac.clone(),
             profile: self.subject(Kind::ProfileOutage, false),
@@ -103,7 +103,7 @@ impl<'a> Call<'a> {
     }
 
     /// Classifies a successful login.
-    pub fn online(&self, by: AcceptedBy) -> Vec<Input> {
+    pub(super) fn online(&self, by: AcceptedBy) -> Vec<Input> {
         let specific: &[Kind] = match by {
             AcceptedBy::LocalUsers => &[Kind::LoginsRejected, Kind::PoolExhausted],
             AcceptedBy::Radius => &[Kind::LoginsRejected, Kind::LoginsUnanswered, Kind::PoolExhausted],
@@ -171,7 +171,7 @@ impl<'a> Call<'a> {
 }
 
 /// Whether a profile selects a LAC by more than a wildcard.
-pub fn is_listed(profile: &LacConfig, address: IpAddr) -> bool {
+pub(super) fn is_listed(profile: &LacConfig, address: IpAddr) -> bool {
     lists_address(profile, address) || profile.host_name.as_str().contains(|it| it != '*' && it != '?')
 }
 

@@ -32,7 +32,7 @@ const SUBJECTS_MAX: usize = 16_384;
 const FAILURES_MAX: usize = 1_000_000;
 
 #[derive(Clone, Debug)]
-pub enum Input {
+pub(super) enum Input {
     Failed(Failure),
     /// A subscriber has logged in, in a way that this outage would have prevented.
     Succeeded(Key, Caller),
@@ -43,7 +43,7 @@ pub enum Input {
 
 /// An open outage, as it is stored and sent to the other members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outage {
+pub(super) struct Outage {
     pub key: Key,
     pub since_s: u64,
     /// The time of the last failure, also on the table's clock.
@@ -67,14 +67,14 @@ pub struct Outage {
 
 /// A problem that began at or before `at_s` is over, or was dismissed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ended {
+pub(super) struct Ended {
     pub code: String,
     pub subject: String,
     pub at_s: u64,
 }
 
 #[derive(Debug, Default)]
-pub struct OutageDetector {
+pub(crate) struct OutageDetector {
     started_s: u64,
     open: BTreeMap<Key, Outage>,
     ended: BTreeMap<(String, String), u64>,
@@ -92,11 +92,11 @@ struct Usage {
 }
 
 impl OutageDetector {
-    pub fn new(now_s: u64) -> Self {
+    pub(super) fn new(now_s: u64) -> Self {
         Self { started_s: now_s, ..Self::default() }
     }
 
-    pub fn handle_input(&mut self, now_s: u64, input: Input) {
+    pub(super) fn handle_input(&mut self, now_s: u64, input: Input) {
         match input {
             Input::Failed(failure) => self.on_failure(now_s, failure),
             Input::Succeeded(key, caller) => self.on_success(&key, caller),
@@ -106,7 +106,7 @@ impl OutageDetector {
     }
 
     /// Raises and clears outages. Call it once per second.
-    pub fn handle_timeout(&mut self, now_s: u64, census: &Census) {
+    pub(super) fn handle_timeout(&mut self, now_s: u64, census: &Census) {
         for key in self.open.keys() {
             self.evidence.entry(key.clone()).or_default();
         }
@@ -145,16 +145,16 @@ impl OutageDetector {
         self.ended.retain(|_, at_s| now_s.abs_diff(*at_s) < ENDED_LIFETIME_S);
     }
 
-    pub fn open(&self) -> &BTreeMap<Key, Outage> {
+    pub(super) fn open(&self) -> &BTreeMap<Key, Outage> {
         &self.open
     }
 
-    pub fn ended(&self) -> impl Iterator<Item = Ended> {
+    pub(super) fn ended(&self) -> impl Iterator<Item = Ended> {
         self.ended.clone().into_iter().map(|((code, subject), at_s)| Ended { code, subject, at_s })
     }
 
     /// Returns how many failures and outages have exceeded a limit since the last call.
-    pub fn take_dropped(&mut self) -> u64 {
+    pub(crate) fn take_dropped(&mut self) -> u64 {
         take(&mut self.dropped)
     }
 
@@ -279,7 +279,7 @@ impl OutageDetector {
 }
 
 impl Outage {
-    pub fn why(&self) -> Why {
+    pub(super) fn why(&self) -> Why {
         Why::try_from(self.why).unwrap_or(Why::Unknown)
     }
 

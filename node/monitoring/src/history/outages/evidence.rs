@@ -11,7 +11,7 @@ const INDIVIDUAL_LIFETIME_S: u64 = 24 * 3_600;
 
 /// Distinguishes subscribers without naming them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Caller {
+pub(super) enum Caller {
     /// A digest of a user name, a line or an address.
     Known(u64),
     /// The serial number of an attempt that has no identity.
@@ -20,7 +20,7 @@ pub enum Caller {
 
 /// A subscriber has gone offline or has failed to log in, or a tunnel was not established.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub(super) struct Failure {
     pub key: Key,
     pub caller: Caller,
     pub at_s: u64,
@@ -43,7 +43,7 @@ struct Entry {
 }
 
 #[derive(Debug, Default)]
-pub struct Evidence {
+pub(super) struct Evidence {
     failed: BTreeMap<Caller, Entry>,
     /// The subscribers who have failed while others could log in, each with the time of the last attempt.
     individual: BTreeMap<Caller, u64>,
@@ -57,7 +57,7 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    pub fn add(&mut self, failure: Failure) {
+    pub(super) fn add(&mut self, failure: Failure) {
         let Failure { at_s, why, is_conclusive, .. } = failure;
         if let Some(last_s) = self.individual.get_mut(&failure.caller) {
             *last_s = at_s;
@@ -72,27 +72,27 @@ impl Evidence {
     }
 
     /// Makes the conclusive failures, or all, part of an outage.
-    pub fn confirm(&mut self, all: bool) {
+    pub(super) fn confirm(&mut self, all: bool) {
         for entry in self.failed.values_mut() {
             entry.is_confirmed |= all || entry.is_conclusive;
         }
     }
 
-    pub fn is_confirmed(&self, caller: Caller) -> bool {
+    pub(super) fn is_confirmed(&self, caller: Caller) -> bool {
         self.failed.get(&caller).is_some_and(|entry| entry.is_confirmed)
     }
 
     /// Counts the sessions that are part of an outage.
-    pub fn count(&self) -> u64 {
+    pub(super) fn count(&self) -> u64 {
         self.confirmed().map(|entry| entry.sessions).sum()
     }
 
-    pub fn sessions_of(&self, caller: Caller) -> u64 {
+    pub(super) fn sessions_of(&self, caller: Caller) -> u64 {
         self.failed.get(&caller).map_or(0, |entry| entry.sessions)
     }
 
     /// Removes one session of a subscriber who has logged in. Returns whether there was one.
-    pub fn remove(&mut self, caller: Caller) -> bool {
+    pub(super) fn remove(&mut self, caller: Caller) -> bool {
         self.individual.remove(&caller);
         match self.failed.get_mut(&caller) {
             None => return false,
@@ -103,19 +103,19 @@ impl Evidence {
     }
 
     /// Stops counting the subscribers who have failed so far, until each has logged in.
-    pub fn attribute_to_individuals(&mut self) {
+    pub(crate) fn attribute_to_individuals(&mut self) {
         let failed = std::mem::take(&mut self.failed).into_iter();
         let known = failed.filter(|(caller, _)| matches!(caller, Caller::Known(_)));
         self.individual.extend(known.map(|(caller, entry)| (caller, entry.at_s)));
     }
 
     /// Keeps only the failures of the callers that `keep` accepts.
-    pub fn retain(&mut self, keep: impl Fn(Caller) -> bool) {
+    pub(super) fn retain(&mut self, keep: impl Fn(Caller) -> bool) {
         self.failed.retain(|caller, _| keep(*caller));
     }
 
     /// Forgets old failures. The subscribers of an open outage stay until they log in.
-    pub fn expire(&mut self, now_s: u64, window_s: u64, is_open: bool) {
+    pub(super) fn expire(&mut self, now_s: u64, window_s: u64, is_open: bool) {
         self.failed.retain(|caller, entry| {
             now_s.abs_diff(entry.at_s) <= window_s
                 || (is_open && entry.is_confirmed && matches!(caller, Caller::Known(_)))
@@ -126,16 +126,16 @@ impl Evidence {
         }
     }
 
-    pub fn entries(&self) -> usize {
+    pub(super) fn entries(&self) -> usize {
         self.failed.len() + self.individual.len()
     }
 
-    pub fn first_s(&self) -> u64 {
+    pub(crate) fn first_s(&self) -> u64 {
         self.confirmed().map(|entry| entry.at_s).min().unwrap_or(0)
     }
 
     /// Sums up the failures since `from_s`.
-    pub fn tally(&self, from_s: u64) -> Tally {
+    pub(super) fn tally(&self, from_s: u64) -> Tally {
         let recent = || self.failed.values().filter(|entry| entry.at_s >= from_s);
         let times = || recent().map(|entry| entry.at_s);
         Tally {
@@ -146,7 +146,7 @@ impl Evidence {
     }
 
     /// Returns the most frequent reason, with its latest detail.
-    pub fn likely_cause(&self) -> Option<(Why, String)> {
+    pub(crate) fn likely_cause(&self) -> Option<(Why, String)> {
         let mut counts = BTreeMap::<Why, u64>::new();
         for entry in self.confirmed() {
             *counts.entry(entry.why).or_default() += entry.sessions;

@@ -9,7 +9,7 @@ use super::detector::Ended;
 const HELD_MAX: usize = 4_096;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeldProblems(Vec<Held>);
+pub(crate) struct HeldProblems(Vec<Held>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Held {
@@ -22,7 +22,7 @@ struct Held {
 impl HeldProblems {
     /// Takes the result of a check for one code. `is_over` decides about each problem that the check has not found,
     /// given its subject and whether the previous check did. Returns how many problems exceed the limit.
-    pub fn update(
+    pub(super) fn update(
         &mut self,
         now_s: u64,
         code: ConditionCode,
@@ -43,7 +43,7 @@ impl HeldProblems {
         self.0.drain(self.0.len().min(HELD_MAX)..).count() as u64
     }
 
-    pub fn end(&mut self, ended: &Ended) {
+    pub(super) fn end(&mut self, ended: &Ended) {
         self.0.retain(|Held { problem, .. }| {
             problem.subject != ended.subject
                 || problem.code != ended.code
@@ -51,7 +51,7 @@ impl HeldProblems {
         });
     }
 
-    pub fn problems(&self) -> impl Iterator<Item = Condition> {
+    pub(super) fn problems(&self) -> impl Iterator<Item = Condition> {
         self.0.iter().map(|held| {
             let mut problem = held.problem.clone();
             if !held.is_observed {

@@ -20,11 +20,11 @@ pub struct GoneLac {
 
 /// By `HOST@ADDRESS`, since when each LAC has been gone, or `None` while it is connected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KnownLacs(BTreeMap<String, Option<u64>>);
+pub(crate) struct KnownLacs(BTreeMap<String, Option<u64>>);
 
 impl KnownLacs {
     /// `with_outage` adds the LACs that this node may not have seen. Returns how many LACs exceed the limit.
-    pub fn update<'a>(
+    pub(super) fn update<'a>(
         &mut self,
         now_s: u64,
         census: &'a Census,
@@ -47,12 +47,12 @@ impl KnownLacs {
         dropped
     }
 
-    pub fn contains(&self, name: &str) -> bool {
+    pub(super) fn contains(&self, name: &str) -> bool {
         self.0.contains_key(name)
     }
 
     /// Returns the LAC that was connected last among those whose host name and address match.
-    pub fn latest(&self, is_match: impl Fn(&str, &str) -> bool) -> Option<&String> {
+    pub(super) fn latest(&self, is_match: impl Fn(&str, &str) -> bool) -> Option<&String> {
         let matching = self.0.iter().filter(|(name, _)| {
             let (host_name, address) = host_and_address(name);
             is_match(host_name, address)
@@ -60,7 +60,7 @@ impl KnownLacs {
         Some(matching.max_by_key(|(_, gone_s)| gone_s.unwrap_or(u64::MAX))?.0)
     }
 
-    pub fn gone(&self) -> impl Iterator<Item = GoneLac> {
+    pub(super) fn gone(&self) -> impl Iterator<Item = GoneLac> {
         self.0.iter().filter_map(|(name, gone_s)| {
             let (host_name, address) = host_and_address(name);
             Some(GoneLac {

@@ -25,7 +25,7 @@ const CALLERS_MAX: usize = 1_000_000;
 
 /// The end of a session that was online.
 #[derive(Debug)]
-pub struct Disconnect {
+pub(super) struct Disconnect {
     /// `HOST@ADDRESS`.
     pub lac: String,
     pub profile: String,
@@ -36,7 +36,7 @@ pub struct Disconnect {
 }
 
 #[derive(Debug, Default)]
-pub struct MassDisconnects {
+pub(crate) struct MassDisconnects {
     /// The disconnects since the last evaluation, by LAC, profile and reason.
     new: BTreeMap<(String, String, Why), Batch>,
     /// The time of each subscriber's last disconnect within the window.
@@ -71,7 +71,7 @@ struct OpenEvent {
 
 impl MassDisconnects {
     /// Returns `false` if a limit is reached. Ignores old disconnects, which a node applies while it catches up.
-    pub fn note(&mut self, now_ms: u64, at_ms: u64, disconnect: Disconnect) -> bool {
+    pub(super) fn note(&mut self, now_ms: u64, at_ms: u64, disconnect: Disconnect) -> bool {
         let has_room = self.new.len() + self.bursts.len() < TRACKED_MAX && self.last_ms.len() < CALLERS_MAX;
         if has_room && now_ms.abs_diff(at_ms) < WINDOW_MS {
             let Disconnect { lac, profile, why, caller, online_ms } = disconnect;
@@ -88,7 +88,7 @@ impl MassDisconnects {
     }
 
     /// Returns the events that are new or have grown.
-    pub fn evaluate(
+    pub(super) fn evaluate(
         &mut self,
         now_ms: u64,
         census: &Census,
@@ -145,7 +145,7 @@ impl Batch {
 }
 
 /// The code of the event for this reason.
-pub fn code(why: Why) -> String {
+pub(super) fn code(why: Why) -> String {
     disconnect_reasons::key(why, &[])
 }
 

@@ -178,7 +178,7 @@ impl OutageMonitor {
     }
 
     /// Takes an ended or refused call, or a refused tunnel.
-    pub fn note_ended(&self, record: &CallRecord) {
+    pub(crate) fn note_ended(&self, record: &CallRecord) {
         let mut disconnect = None;
         self.note(record, |call, serial| {
             disconnect = call.disconnect();
@@ -211,7 +211,7 @@ impl OutageMonitor {
     }
 
     /// Takes a login that is still waiting for RADIUS, and passes it to the other members.
-    pub fn note_overdue(&self, tunnel: TunnelId, row: &SessionRow, reason: &Reason) {
+    pub(crate) fn note_overdue(&self, tunnel: TunnelId, row: &SessionRow, reason: &Reason) {
         if let Some(lac) = self.common.directory.tunnel(tunnel) {
             let record = failed_login(row, reason).by(lac.peer, &lac.host_name);
             self.note_ended(&record);
@@ -220,7 +220,7 @@ impl OutageMonitor {
     }
 
     /// Takes a successful login.
-    pub fn note_online(&self, tunnel: TunnelId, row: &SessionRow) {
+    pub(crate) fn note_online(&self, tunnel: TunnelId, row: &SessionRow) {
         let Some(lac) = self.common.directory.tunnel(tunnel) else {
             return;
         };

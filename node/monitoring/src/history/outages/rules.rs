@@ -8,7 +8,7 @@ use holdfast_telemetry::names;
 use serde::{Deserialize, Serialize};
 
 /// Fewer subscribers than this are a case for support, not an outage.
-pub const MANY: u64 = 5;
+pub(crate) const MANY: u64 = 5;
 /// The same, for failures that single subscribers cause every day, such as a wrong password.
 const MANY_IF_COMMON: u64 = 10;
 /// This many lost subscribers are an outage on a LAC of any size.
@@ -24,7 +24,7 @@ const HOST_NAME_BYTES_MAX: usize = 255;
 /// See the [`ConditionCode`] of the same name. LACs come before profiles, and are evaluated first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Kind {
+pub(super) enum Kind {
     LacOutage,
     ProfileOutage,
     LacCannotConnect,
@@ -38,7 +38,7 @@ pub enum Kind {
 
 /// Identifies an outage.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Key {
+pub(super) struct Key {
     pub kind: Kind,
     /// A LAC as `HOST@ADDRESS`, the name of a `[[lac]]`, or RADIUS server groups.
     pub subject: String,
@@ -46,7 +46,7 @@ pub struct Key {
 
 /// What has failed lately, for one [`Key`].
 #[derive(Clone, Copy, Debug)]
-pub struct Tally {
+pub(crate) struct Tally {
     /// Subscribers, or attempts to open a tunnel.
     pub failed: u64,
     /// Those of them whose cause cannot be ordinary behaviour.
@@ -57,7 +57,7 @@ pub struct Tally {
 
 /// The state of the whole cluster, according to this node's session table.
 #[derive(Clone, Debug, Default)]
-pub struct Census {
+pub(crate) struct Census {
     /// Whether the table is current. A stale table proves no recovery.
     pub is_current: bool,
     /// The table's replicated clock.
@@ -69,7 +69,7 @@ pub struct Census {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct ConnectedLac {
+pub(super) struct ConnectedLac {
     pub profile: String,
     /// Whether the profile selects the LAC by more than a wildcard.
     pub is_listed: bool,
@@ -79,11 +79,11 @@ pub struct ConnectedLac {
 }
 
 impl Kind {
-    pub fn of(self, subject: &str) -> Key {
+    pub(super) fn of(self, subject: &str) -> Key {
         Key { kind: self, subject: subject.to_owned() }
     }
 
-    pub const fn code(self) -> ConditionCode {
+    pub(super) const fn code(self) -> ConditionCode {
         match self {
             Self::LacOutage => ConditionCode::LacOutage,
             Self::ProfileOutage => ConditionCode::ProfileOutage,
@@ -98,24 +98,24 @@ impl Kind {
     }
 
     /// Whether the subscribers were online before.
-    pub const fn is_disconnect(self) -> bool {
+    pub(super) const fn is_disconnect(self) -> bool {
         matches!(self, Self::LacOutage | Self::ProfileOutage)
     }
 
     /// Whether single subscribers fail in this way every day, so that it is an outage only if no login succeeds.
-    pub const fn is_common(self) -> bool {
+    pub(crate) const fn is_common(self) -> bool {
         matches!(self, Self::LoginsRejected | Self::CallsFailing)
     }
 
     /// For how long a failure counts towards raising an outage.
-    pub const fn window_s(self) -> u64 {
+    pub(crate) const fn window_s(self) -> u64 {
         // A LAC may wait for minutes between its attempts.
         if matches!(self, Self::LacCannotConnect) { 900 } else { 120 }
     }
 
     /// Whether the failures are an outage. `online` counts the unaffected subscribers. `is_learning` means that the
     /// subscribers who always fail, such as suspended ones, are not known yet.
-    pub fn is_outage(self, tally: Tally, online: impl Fn() -> u64, is_learning: bool) -> bool {
+    pub(super) fn is_outage(self, tally: Tally, online: impl Fn() -> u64, is_learning: bool) -> bool {
         let Tally { failed, conclusive, span_s } = tally;
         let is_share =
             |least: u64, percent: u64| failed >= least && failed * 100 >= (failed + online()) * percent;
@@ -141,13 +141,13 @@ impl Kind {
 }
 
 /// Whether so few of an outage's subscribers are left that it is over. Some CPEs never redial.
-pub fn is_nearly_over(left: u64, peak: u64, online: u64) -> bool {
+pub(crate) fn is_nearly_over(left: u64, peak: u64, online: u64) -> bool {
     left <= peak / 10 || ((left < MANY || left <= online / 100) && left <= peak / 3)
 }
 
 impl Census {
     /// Counts the online subscribers with which an outage is compared.
-    pub fn online(&self, key: &Key) -> u64 {
+    pub(super) fn online(&self, key: &Key) -> u64 {
         if matches!(key.kind, Kind::LacOutage | Kind::CallsFailing) {
             return self.lacs.get(&key.subject).map_or(0, |lac| lac.online);
         }
@@ -157,12 +157,12 @@ impl Census {
 }
 
 /// Returns `HOST@ADDRESS`.
-pub fn lac_name(host_name: &[u8], address: IpAddr) -> String {
+pub(super) fn lac_name(host_name: &[u8], address: IpAddr) -> String {
     let host_name = &host_name[..host_name.len().min(HOST_NAME_BYTES_MAX)];
     format!("{}@{}", names::text(host_name), address.to_canonical())
 }
 
 /// Splits a [`lac_name`].
-pub fn host_and_address(lac: &str) -> (&str, &str) {
+pub(crate) fn host_and_address(lac: &str) -> (&str, &str) {
     lac.rsplit_once('@').unwrap_or((lac, ""))
 }

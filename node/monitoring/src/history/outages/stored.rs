@@ -11,12 +11,12 @@ use super::detector::{Ended, Outage};
 use super::held::HeldProblems;
 use super::known_lacs::KnownLacs;
 
-pub const FILE: &str = "problems";
+pub(super) const FILE: &str = "problems";
 /// The table version from which the file is written. During a rollback, it would become out of date.
-pub const WRITTEN_FROM: u32 = 13;
+pub(crate) const WRITTEN_FROM: u32 = 13;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredProblems {
+pub(crate) struct StoredProblems {
     pub outages: Vec<Outage>,
     pub ended: Vec<Ended>,
     pub held: HeldProblems,
@@ -31,7 +31,7 @@ enum Versioned<T> {
 }
 
 impl StoredProblems {
-    pub fn read(path: &Path) -> io::Result<Self> {
+    pub(super) fn read(path: &Path) -> io::Result<Self> {
         match fs::read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             bytes => Ok(serde_json::from_slice(&bytes?).map(|Versioned::One(stored)| stored)?),
@@ -39,7 +39,7 @@ impl StoredProblems {
     }
 
     /// Replaces the file atomically.
-    pub fn write(&self, path: &Path) -> io::Result<()> {
+    pub(super) fn write(&self, path: &Path) -> io::Result<()> {
         atomic_file::replace(path, &serde_json::to_vec(&Versioned::One(self))?)
     }
 }

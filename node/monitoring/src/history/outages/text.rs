@@ -11,7 +11,7 @@ use super::classify::LOCAL_USERS;
 use super::detector::{Outage, OutageDetector};
 use super::rules::{Census, Kind, host_and_address};
 
-pub fn problems(detector: &OutageDetector, census: &Census) -> Vec<Condition> {
+pub(super) fn problems(detector: &OutageDetector, census: &Census) -> Vec<Condition> {
     let problem = |outage: &Outage| {
         let key = &outage.key;
         let counted = match key.kind {

@@ -14,11 +14,11 @@ use holdfast_io::anycast::bird_client::BgpNeighbours;
 use holdfast_io::netlink;
 
 /// The kernel's route to each destination, if there is one.
-pub type RoutesByDestination = BTreeMap<IpAddr, Option<netlink::MatchedRoute>>;
+pub(crate) type RoutesByDestination = BTreeMap<IpAddr, Option<netlink::MatchedRoute>>;
 
 /// The routes and router states that one poll has found.
 #[derive(Clone, Debug, Default)]
-pub struct RouteSnapshot {
+pub(crate) struct RouteSnapshot {
     /// The routes to the LACs, with the address that each LAC dials as the source.
     pub lacs: RoutesByDestination,
     /// The routes that a subscriber's packet would take to sample addresses on the internet.
@@ -31,7 +31,7 @@ pub struct RouteSnapshot {
 
 /// The configured assignment of routers to the LAC side and the core side. A router may be in neither list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LacAndCoreRouters {
+pub(crate) struct LacAndCoreRouters {
     /// The routers towards the LACs.
     pub lacs: BTreeSet<IpAddr>,
     /// The routers towards the core.
@@ -41,7 +41,7 @@ pub struct LacAndCoreRouters {
 impl RouteSnapshot {
     /// Returns the routers that are down according to BIRD. A router that BIRD does not report is down if no
     /// link leads to it.
-    pub fn down(&self) -> BTreeSet<IpAddr> {
+    pub(super) fn down(&self) -> BTreeSet<IpAddr> {
         let is_down = |router: &IpAddr| match self.routers.as_ref().and_then(|routers| routers.get(router)) {
             Some(found) => !found.is_up,
             // Only a directly connected link gives a route to a router that is more specific than the default
@@ -54,7 +54,7 @@ impl RouteSnapshot {
     }
 
     /// Classifies the route to each LAC. A route through the TUN device `tun` is unusable.
-    pub fn lacs(&self, sides: &LacAndCoreRouters, tun: Option<u32>) -> BTreeMap<IpAddr, Found> {
+    pub(super) fn lacs(&self, sides: &LacAndCoreRouters, tun: Option<u32>) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
         let classify =
             |route: &Option<netlink::MatchedRoute>| classify_route(*route, &sides.lacs, &down, tun);
@@ -66,7 +66,12 @@ impl RouteSnapshot {
     ///
     /// A network without internet access never has such a route. Until one has been `seen`, the state of the
     /// core-side routers decides.
-    pub fn core(&self, sides: &LacAndCoreRouters, tun: Option<u32>, seen: bool) -> BTreeMap<IpAddr, Found> {
+    pub(super) fn core(
+        &self,
+        sides: &LacAndCoreRouters,
+        tun: Option<u32>,
+        seen: bool,
+    ) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
         let classify =
             |route: &Option<netlink::MatchedRoute>| match classify_route(*route, &sides.core, &down, tun) {
@@ -87,7 +92,7 @@ impl RouteSnapshot {
     }
 
     /// Whether there is a route to any of the sample addresses on the internet.
-    pub fn shows_internet(&self) -> bool {
+    pub(crate) fn shows_internet(&self) -> bool {
         self.core.values().any(Option::is_some)
     }
 

@@ -19,7 +19,7 @@ const BIRD_RETRY_POLLS: u32 = 5;
 
 /// The connections to the kernel and to BIRD, and the addresses to look up.
 #[derive(Debug)]
-pub struct RouteQuerier {
+pub(crate) struct RouteQuerier {
     /// Reopened after an error, because a late reply would be read as the reply to the next request.
     netlink: Option<Netlink>,
     speaker: Option<BirdClient>,
@@ -35,7 +35,7 @@ pub struct RouteQuerier {
 
 impl RouteQuerier {
     /// `tun` is the index of the TUN device, if there is one.
-    pub fn new(config: &Config, tun: Option<u32>, ipsec: Arc<Monitor>) -> Self {
+    pub(super) fn new(config: &Config, tun: Option<u32>, ipsec: Arc<Monitor>) -> Self {
         let anycast = config.anycast.as_ref();
         Self {
             netlink: None,
@@ -52,7 +52,7 @@ impl RouteQuerier {
 
     /// Queries the kernel and BIRD once. An error from BIRD does not fail the query, and is returned
     /// separately.
-    pub fn query(&mut self, lacs: &Sample) -> (io::Result<RouteSnapshot>, Option<io::Error>) {
+    pub(super) fn query(&mut self, lacs: &Sample) -> (io::Result<RouteSnapshot>, Option<io::Error>) {
         let routes = self.routes(lacs);
         if routes.is_err() {
             self.netlink = None;

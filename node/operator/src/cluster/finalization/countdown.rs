@@ -18,7 +18,7 @@ const STEP_MAX: Duration = Duration::from_secs(5);
 
 /// A member's reply to the query whether the upgrade can be finalized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FinalizationReadiness {
+pub(crate) struct FinalizationReadiness {
     /// The newest table version that the member supports.
     pub version: u32,
     /// The time left on the member's countdown, or `None` if its `auto_finalize` is "never".
@@ -29,7 +29,7 @@ pub struct FinalizationReadiness {
 /// Why the upgrade cannot be finalized now. The most important reason sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum FinalizationBlocker {
+pub(crate) enum FinalizationBlocker {
     OlderRelease(NodeId),
     NoAnswer(NodeId),
     /// The member's executable was replaced on disk, so its next start may run an older release.
@@ -41,17 +41,17 @@ pub enum FinalizationBlocker {
 
 /// When the upgrade is finalized automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AutoFinalizeTime {
+pub(crate) enum AutoFinalizeTime {
     In(Duration),
     /// This member has disabled automatic finalization.
     Never(NodeId),
 }
 
 /// The result of asking all members.
-pub type FinalizationPollResult = Result<AutoFinalizeTime, FinalizationBlocker>;
+pub(crate) type FinalizationPollResult = Result<AutoFinalizeTime, FinalizationBlocker>;
 
 /// Combines the answers of all members.
-pub fn evaluate(
+pub(super) fn evaluate(
     answers: impl IntoIterator<Item = (NodeId, Result<FinalizationReadiness, FinalizationBlocker>)>,
 ) -> FinalizationPollResult {
     let each = answers.into_iter().map(|(node, answer)| match answer? {
@@ -68,7 +68,7 @@ pub fn evaluate(
 
 /// One member's countdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FinalizationCountdown {
+pub(crate) struct FinalizationCountdown {
     /// The value of `auto_finalize` under which the time was counted.
     delay: Option<Duration>,
     counted: Duration,
@@ -80,7 +80,12 @@ pub struct FinalizationCountdown {
 impl FinalizationCountdown {
     /// Processes the result of a survey. `now` is a monotonic time, and `delay` the current value of
     /// `auto_finalize`.
-    pub fn handle_input(&mut self, now: Duration, delay: Option<Duration>, survey: FinalizationPollResult) {
+    pub(super) fn handle_input(
+        &mut self,
+        now: Duration,
+        delay: Option<Duration>,
+        survey: FinalizationPollResult,
+    ) {
         if delay != self.delay || matches!(survey, Err(FinalizationBlocker::OlderRelease(_))) {
             *self = Self { delay, ..Self::default() };
         }
@@ -93,14 +98,14 @@ impl FinalizationCountdown {
 
     /// Returns the remaining time. A changed `delay` restarts the countdown. Otherwise removing the
     /// `auto_finalize` setting, which a rollback requires, could shorten the delay and finalize immediately.
-    pub fn remaining(&self, delay: Option<Duration>) -> Option<Duration> {
+    pub(super) fn remaining(&self, delay: Option<Duration>) -> Option<Duration> {
         let counted = if delay == self.delay { self.counted } else { Duration::ZERO };
         Some(delay?.saturating_sub(counted))
     }
 
     /// Returns whether `stored` must be rewritten: restarting from it would shorten the countdown, or
     /// lengthen it by more than a few seconds.
-    pub fn needs_saving(&self, stored: &Self) -> bool {
+    pub(crate) fn needs_saving(&self, stored: &Self) -> bool {
         self.delay != stored.delay
             || self.counted.checked_sub(stored.counted).is_none_or(|ahead| ahead >= STEP_MAX)
     }

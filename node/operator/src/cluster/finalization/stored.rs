@@ -19,7 +19,7 @@ const FILE: &str = "finalization";
 
 /// The content of the file, as JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredCountdown {
+pub(crate) struct StoredCountdown {
     /// The table version that the finalization leads to.
     target_version: u32,
     /// The incarnation of the process that wrote the file: a number that rises with each start of this node.
@@ -33,7 +33,7 @@ impl StoredCountdown {
     /// Reads the file. `incarnation` is this node's latest one in the session table. If the file has an
     /// earlier one, another release has run since, and the count starts again, as it does without a valid
     /// file.
-    pub fn read(directory: &Path, incarnation: u64) -> Self {
+    pub(super) fn read(directory: &Path, incarnation: u64) -> Self {
         let valid = Self::of_this_release(directory).filter(|saved| saved.incarnation >= incarnation);
         valid.unwrap_or(Self {
             target_version: COMMAND_VERSION,
@@ -44,13 +44,13 @@ impl StoredCountdown {
     }
 
     /// Reads the file, unless it is missing, damaged or left from an earlier upgrade.
-    pub fn of_this_release(directory: &Path) -> Option<Self> {
+    pub(crate) fn of_this_release(directory: &Path) -> Option<Self> {
         let stored: Self = serde_json::from_slice(&fs::read(directory.join(FILE)).ok()?).ok()?;
         (stored.target_version == COMMAND_VERSION).then_some(stored)
     }
 
     /// Replaces the file atomically. A failure can only delay the finalization, so it is just logged.
-    pub fn write(&self, directory: &Path) {
+    pub(super) fn write(&self, directory: &Path) {
         let file = directory.join(FILE);
         if let Err(error) = self.replace(&file) {
             holdfast_telemetry::throttled!(warn, target: LOG_TARGET, file = %file.display(), %error, "cannot store the countdown of auto_finalize; a restart will lengthen it");
@@ -58,7 +58,7 @@ impl StoredCountdown {
     }
 
     /// Removes the file. A failure is harmless, because the next upgrade has another target version.
-    pub fn remove(directory: &Path) {
+    pub(super) fn remove(directory: &Path) {
         let _ = fs::remove_file(directory.join(FILE));
     }
 

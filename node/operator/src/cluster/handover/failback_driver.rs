@@ -19,7 +19,7 @@ use crate::cluster::drain_and_rebalance::{move_first_share, move_groups};
 const LOG_TARGET: &str = "holdfast::operator::handover::comeback";
 
 /// Takes this node's initial share of the groups, and takes it back after each recovery. Spawn it as a task.
-pub async fn run(shared: Arc<NodeHandles>, progress: Arc<ThreadProgressRegistry>) {
+pub(crate) async fn run(shared: Arc<NodeHandles>, progress: Arc<ThreadProgressRegistry>) {
     let Some(members) = &shared.members else { return };
     // Only a founding member takes its first share here. With `[cluster] automatic`, `rolling_restart` does
     // that, and with `join`, the node waits for the operator.

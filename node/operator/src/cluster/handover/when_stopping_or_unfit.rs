@@ -38,7 +38,7 @@ pub async fn hand_over_all_groups(shared: &NodeHandles, members: &Members) {
 
 /// Hands over this node's groups while it is unfit to serve and the leader runs the previous release, which
 /// does not detect that state. Spawn it as a task.
-pub async fn hand_over_while_unfit(shared: Arc<NodeHandles>) {
+pub(crate) async fn hand_over_while_unfit(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     let published = shared.table.published();
     loop {

@@ -73,7 +73,7 @@ fn create_marker(data_dir: &Path, name: &str, remedy: &str) {
 
 /// Takes this node's share of the tunnel groups after a planned restart, and with `[cluster] automatic` also
 /// after an unplanned one. Spawn it as a task.
-pub async fn take_share_after_restart(shared: Arc<NodeHandles>) {
+pub(crate) async fn take_share_after_restart(shared: Arc<NodeHandles>) {
     let Some(members) = &shared.members else { return };
     let config = shared.config.load_full();
     let dir = &config.node.data_dir;
@@ -93,7 +93,7 @@ pub async fn take_share_after_restart(shared: Arc<NodeHandles>) {
 
 /// Retries until this node has its share of the groups. Without `[cluster] automatic`, gives up after a
 /// timeout.
-pub async fn take_share(shared: &NodeHandles, members: &Members) {
+pub(crate) async fn take_share(shared: &NodeHandles, members: &Members) {
     take_share_as(shared, members, false).await;
 }
 

@@ -23,7 +23,7 @@ pub(super) struct RequestedVrfs {
 }
 
 impl RequestedVrfs {
-    pub fn of(
+    pub(super) fn of(
         attributes: &[ClassifiedAttribute<'_>],
         change: &SessionSettingsChange,
         policies: &Policies,
@@ -35,12 +35,12 @@ impl RequestedVrfs {
     }
 
     /// Whether the request can be for a session in this VRF.
-    pub fn fit(&self, vrf: &str) -> bool {
+    pub(super) fn fit(&self, vrf: &str) -> bool {
         self.identifying.iter().all(|name| stored_vrf_name(name) == vrf)
     }
 
     /// Checks the sessions that match. `has_network` is whether an address or a prefix has selected them.
-    pub fn check(
+    pub(super) fn check(
         &self,
         index: &VrfIndex,
         found: &[MatchedSession],

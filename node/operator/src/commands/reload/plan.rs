@@ -36,7 +36,7 @@ pub(super) enum Finding {
 
 impl Plan {
     /// Fails if the file cannot be loaded.
-    pub async fn of_own_file(backend: &NodeBackend, needs_fingerprint: bool) -> Result<Self, String> {
+    pub(crate) async fn of_own_file(backend: &NodeBackend, needs_fingerprint: bool) -> Result<Self, String> {
         let backend = backend.clone();
         let plan = tokio::task::spawn_blocking(move || {
             let file = (backend.source.read)()?;
@@ -75,7 +75,7 @@ impl Plan {
         Self { config, report, errors, bird_version: bird_config::version(file), fingerprint: None }
     }
 
-    pub fn summary(self) -> MemberReload {
+    pub(super) fn summary(self) -> MemberReload {
         let result = if self.errors.is_empty() { ReloadResult::Valid } else { ReloadResult::Refused };
         MemberReload { node: self.config.node.id.get(), result, errors: self.errors, changes: self.report }
     }

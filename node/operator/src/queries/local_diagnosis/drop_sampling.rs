@@ -12,7 +12,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Periodically samples the drop counters of all sessions, to determine the time of the last drop. Spawn it
 /// as a task.
-pub async fn sample_drops(shared: Arc<NodeHandles>) {
+pub(crate) async fn sample_drops(shared: Arc<NodeHandles>) {
     loop {
         sleep(SAMPLE_INTERVAL).await;
         let shared = shared.clone();

@@ -27,7 +27,7 @@ struct SampledLac {
 }
 
 /// Returns the verdict on the line of a session that is `online_s` old, or `None` if nothing was measured.
-pub async fn line_quality(
+pub(crate) async fn line_quality(
     shared: &Arc<NodeHandles>,
     quality: &Arc<LineQualityHandle>,
     ids: SessionIds,

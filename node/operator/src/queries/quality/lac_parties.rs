@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 const READ_LINES_MAX: u64 = 300;
 
 /// Sets [`LacInfo::loss_party`]. `tunnels` has the tunnels of each LAC.
-pub async fn add(
+pub(super) async fn add(
     shared: &NodeHandles,
     quality: &Arc<LineQualityHandle>,
     lacs: &mut [LacInfo],

@@ -20,7 +20,7 @@ const SILENCE: Duration = Duration::from_secs(15);
 const SILENT_LINES_MIN: usize = 3;
 const SAMPLED_LINES: usize = 8;
 
-pub async fn find(shared: &Arc<NodeHandles>) -> Vec<Condition> {
+pub(crate) async fn find(shared: &Arc<NodeHandles>) -> Vec<Condition> {
     let (now, sessions, config) =
         (clock::since_boot(), sessions_by_tunnel(shared), shared.config.load_full());
     let is_heard = |id: &TunnelId| {

@@ -13,7 +13,7 @@ use crate::queries::diagnosis::query_all_nodes;
 use crate::queries::local_diagnosis::{pack_session_ids, unpack_ids};
 
 /// Returns the streaks of the sessions that a member probes.
-pub async fn of_cluster(
+pub(crate) async fn of_cluster(
     shared: &Arc<NodeHandles>,
     sessions: Vec<SessionIds>,
 ) -> BTreeMap<SessionIds, ProbeStreak> {
@@ -32,7 +32,7 @@ pub async fn of_cluster(
 }
 
 /// Returns the streaks of those sessions that this node probes.
-pub fn local(shared: &NodeHandles, sessions: &[u32]) -> Vec<SessionDiagnostics> {
+pub(crate) fn local(shared: &NodeHandles, sessions: &[u32]) -> Vec<SessionDiagnostics> {
     let report = |packed: &u32| {
         let (tunnel, session) = unpack_ids(*packed)?;
         let plan = shared.directory.read_tunnel(tunnel, |facts| facts.shared.plan())?;

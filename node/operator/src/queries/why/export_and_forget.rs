@@ -17,7 +17,7 @@ use crate::backend::ProcessState;
 use crate::queries::search::{FOUND_MAX as COUNTED, FoundSession};
 
 /// Returns all stored data about a user.
-pub async fn export(
+pub(crate) async fn export(
     shared: &Arc<NodeHandles>,
     process: &Arc<ProcessState>,
     user: &str,
@@ -44,7 +44,7 @@ pub async fn export(
 }
 
 /// Deletes a user's stored data on all members.
-pub async fn forget(shared: &Arc<NodeHandles>, user: &str) -> Result<Reply, ApiError> {
+pub(crate) async fn forget(shared: &Arc<NodeHandles>, user: &str) -> Result<Reply, ApiError> {
     let name = &names::bytes(user)[..];
     if name.is_empty() {
         return Err(ApiError::new(ErrorCode::BadRequest, "the user name is empty"));

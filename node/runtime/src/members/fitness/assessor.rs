@@ -14,7 +14,7 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 
-pub use self::accounting_relay_decision::AccountingRoute;
+pub(crate) use self::accounting_relay_decision::AccountingRoute;
 use holdfast_aaa::radius::client::AuthOrAccounting;
 use holdfast_aaa::radius::client::reachability_checks::{
     GAP_MAX, REPLY_TIMEOUT, ServerGroupService, ServiceReachability,
@@ -117,7 +117,7 @@ pub struct FitnessAssessor {
 }
 
 impl FitnessAssessor {
-    pub fn handle_report(&mut self, now: Duration, from: NodeId, note: FitnessReport) {
+    pub(crate) fn handle_report(&mut self, now: Duration, from: NodeId, note: FitnessReport) {
         self.reports.insert(from, (now, note));
     }
 
@@ -136,7 +136,7 @@ impl FitnessAssessor {
     }
 
     /// Returns the unexpired report of a member or of this node.
-    pub fn report_of(&self, node: NodeId) -> Option<&FitnessReport> {
+    pub(crate) fn report_of(&self, node: NodeId) -> Option<&FitnessReport> {
         if node == self.inputs.me {
             return Some(&self.own);
         }

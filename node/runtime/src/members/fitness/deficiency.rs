@@ -36,7 +36,7 @@ impl MissingCapability {
     }
 
     /// Whether the node drops subscriber traffic.
-    pub fn affects_forwarding(&self) -> bool {
+    pub(crate) fn affects_forwarding(&self) -> bool {
         matches!(self, Self::Filter { .. })
     }
 

@@ -25,12 +25,12 @@ use super::super::{
     StoredMembership,
 };
 
-pub const CLUSTER: &str = "c-1";
+pub(super) const CLUSTER: &str = "c-1";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A recorded call of [`PeerEventHandler`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RecordedPeerEvent {
+pub(crate) enum RecordedPeerEvent {
     Frame(u64, Frame),
     Datagram(u64, Vec<u8>),
     /// The node ID and the boot ID.
@@ -40,7 +40,7 @@ pub enum RecordedPeerEvent {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct EventLog(Arc<Mutex<Vec<RecordedPeerEvent>>>);
+pub(crate) struct EventLog(Arc<Mutex<Vec<RecordedPeerEvent>>>);
 
 impl PeerEventHandler for EventLog {
     fn on_frame(&self, from: NodeId, frame: Frame) {
@@ -70,20 +70,20 @@ impl EventLog {
         self.0.lock().expect("the lock is not poisoned").push(event);
     }
 
-    pub fn events(&self) -> Vec<RecordedPeerEvent> {
+    pub(super) fn events(&self) -> Vec<RecordedPeerEvent> {
         self.0.lock().expect("the lock is not poisoned").clone()
     }
 
-    pub fn clear(&self) {
+    pub(super) fn clear(&self) {
         self.0.lock().expect("the lock is not poisoned").clear();
     }
 
-    pub fn has(&self, event: &RecordedPeerEvent) -> bool {
+    pub(super) fn has(&self, event: &RecordedPeerEvent) -> bool {
         self.events().contains(event)
     }
 }
 
-pub struct RunningMember {
+pub(crate) struct RunningMember {
     pub handle: PeersHandle,
     pub events: EventLog,
     pub metrics: Arc<Metrics>,
@@ -91,11 +91,11 @@ pub struct RunningMember {
 
 impl RunningMember {
     /// Returns the members to which this member can send.
-    pub fn connected(&self) -> Vec<u64> {
+    pub(super) fn connected(&self) -> Vec<u64> {
         self.handle.connected().into_iter().map(NodeId::get).collect()
     }
 
-    pub fn count(&self, counter: Counter) -> u64 {
+    pub(super) fn count(&self, counter: Counter) -> u64 {
         self.metrics.get(counter)
     }
 }
@@ -106,14 +106,14 @@ impl Drop for RunningMember {
     }
 }
 
-pub struct TestCluster {
+pub(super) struct TestCluster {
     dir: TempDir,
     pub authority: CertificateAuthority,
     pub members: Vec<MemberConfig>,
 }
 
 #[track_caller]
-pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
+pub(super) fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let began = Instant::now();
     while !done() {
         assert!(began.elapsed() < WAIT_TIMEOUT, "timed out: {what}");
@@ -121,17 +121,17 @@ pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     }
 }
 
-pub fn valid() -> Validity {
+pub(super) fn valid() -> Validity {
     Validity::starting_at(OffsetDateTime::now_utc())
 }
 
-pub fn expired() -> Validity {
+pub(super) fn expired() -> Validity {
     Validity::starting_at(OffsetDateTime::now_utc() - time::Duration::days(4000))
 }
 
 impl TestCluster {
     /// Members 1 to `count`, none running yet.
-    pub fn new(count: u8) -> Self {
+    pub(super) fn new(count: u8) -> Self {
         let mut random = rand::rng();
         let net: [u8; 2] = [random.random_range(1..255), random.random_range(1..255)];
         let member = |id: u8| MemberConfig {
@@ -150,7 +150,7 @@ impl TestCluster {
         }
     }
 
-    pub fn address(&self, node: u64) -> SocketAddr {
+    pub(super) fn address(&self, node: u64) -> SocketAddr {
         let member = self.members.iter().find(|member| member.id == NodeId::new(node));
         match member.expect("a member").address {
             MemberAddress::At(address) => address,
@@ -159,12 +159,12 @@ impl TestCluster {
     }
 
     /// Writes new credentials for a node, and returns its `[cluster]` section.
-    pub fn cluster(&self, node: u64) -> ClusterConfig {
+    pub(super) fn cluster(&self, node: u64) -> ClusterConfig {
         let issued = self.authority.issue(NodeId::new(node), valid()).expect("a certificate");
         self.cluster_with(node, &self.authority.issued(), &issued)
     }
 
-    pub fn cluster_with(
+    pub(crate) fn cluster_with(
         &self,
         node: u64,
         ca: &IssuedCertificate,
@@ -190,7 +190,7 @@ impl TestCluster {
     }
 
     /// Starts a member with the boot ID `boot`.
-    pub fn start(&self, node: u64, boot: u64) -> RunningMember {
+    pub(super) fn start(&self, node: u64, boot: u64) -> RunningMember {
         let metrics = Arc::new(Metrics::default());
         let config = PeersConfig {
             node: NodeId::new(node),
@@ -206,7 +206,7 @@ impl TestCluster {
     }
 
     /// Starts all members with boot ID 1, and waits until they are fully connected.
-    pub fn start_all(&self) -> Vec<RunningMember> {
+    pub(crate) fn start_all(&self) -> Vec<RunningMember> {
         let running: Vec<_> = self.members.iter().map(|member| self.start(member.id.get(), 1)).collect();
         wait_until("all connected", || {
             running.iter().all(|node| {
@@ -218,7 +218,7 @@ impl TestCluster {
     }
 
     /// Returns credentials that trust this cluster's CA and present `issued`.
-    pub fn credentials_with(&self, issued: &IssuedCertificate) -> Credentials {
+    pub(crate) fn credentials_with(&self, issued: &IssuedCertificate) -> Credentials {
         let ca = CertificateDer::from_pem_slice(self.authority.issued().certificate.as_bytes()).expect("PEM");
         let anchor = webpki::anchor_from_trusted_cert(&ca).expect("a CA").to_owned();
         Credentials {
@@ -228,12 +228,16 @@ impl TestCluster {
         }
     }
 
-    pub fn none_revoked(&self) -> Arc<RevocationList> {
+    pub(crate) fn none_revoked(&self) -> Arc<RevocationList> {
         Arc::new(RevocationList::open(self.dir.path().join("none")).expect("a missing file is valid"))
     }
 
     /// Connects to member 1 from the address of member `from`, and presents `issued`.
-    pub async fn dial(&self, from: u64, issued: &IssuedCertificate) -> io::Result<TlsStream<TcpStream>> {
+    pub(super) async fn dial(
+        &self,
+        from: u64,
+        issued: &IssuedCertificate,
+    ) -> io::Result<TlsStream<TcpStream>> {
         let expected = ExpectedPeer {
             own: identity(99),
             members: NodeId::each([1]),
@@ -249,7 +253,7 @@ impl TestCluster {
     }
 
     /// Returns a TLS acceptor with which a test plays a member.
-    pub fn acceptor(&self, issued: &IssuedCertificate) -> TlsAcceptor {
+    pub(super) fn acceptor(&self, issued: &IssuedCertificate) -> TlsAcceptor {
         let expected = ExpectedPeer {
             own: identity(99),
             members: self.members.iter().map(|member| member.id).collect(),
@@ -260,11 +264,11 @@ impl TestCluster {
     }
 }
 
-pub fn identity(node: u64) -> CertificateIdentity {
+pub(super) fn identity(node: u64) -> CertificateIdentity {
     CertificateIdentity { cluster_id: CLUSTER.to_owned(), node: NodeId::new(node) }
 }
 
-pub fn hello(node: u64, boot: u64) -> Hello {
+pub(super) fn hello(node: u64, boot: u64) -> Hello {
     Hello {
         cluster_id: CLUSTER.to_owned(),
         node: NodeId::new(node),
@@ -278,6 +282,6 @@ pub fn hello(node: u64, boot: u64) -> Hello {
     }
 }
 
-pub fn runtime() -> tokio::runtime::Runtime {
+pub(super) fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime")
 }

@@ -15,7 +15,7 @@ const LOG_TARGET: &str = "holdfast::table::forwarding::decoding";
 
 impl ForwardingUpdater {
     /// How many undecodable rows were found since the last call.
-    pub fn take_undecodable(&mut self) -> u64 {
+    pub(crate) fn take_undecodable(&mut self) -> u64 {
         std::mem::take(&mut self.undecodable)
     }
 

@@ -12,7 +12,7 @@ const PRUNE_THRESHOLD_MIN: usize = 64;
 
 /// Interns the sessions' lists of DNS servers.
 #[derive(Debug)]
-pub struct DnsServerLists {
+pub(crate) struct DnsServerLists {
     known: HashSet<Arc<Vec<IpAddr>>>,
     /// The number of lists at which unused lists are pruned next.
     prune_at: usize,
@@ -26,7 +26,7 @@ impl Default for DnsServerLists {
 
 impl DnsServerLists {
     /// Returns the shared list of a session's DNS servers.
-    pub fn of(&mut self, row: &SessionRow) -> Arc<Vec<IpAddr>> {
+    pub(crate) fn of(&mut self, row: &SessionRow) -> Arc<Vec<IpAddr>> {
         let servers = rows::dns_servers(row);
         if let Some(known) = self.known.get(&servers) {
             return known.clone();

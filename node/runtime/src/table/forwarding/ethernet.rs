@@ -36,7 +36,7 @@ impl ForwardingUpdater {
     }
 
     /// See [`TrunkOwnership::note_fenced`].
-    pub fn note_fenced(&mut self, node: NodeId) {
+    pub(crate) fn note_fenced(&mut self, node: NodeId) {
         self.trunk_owners.note_fenced(node);
     }
 

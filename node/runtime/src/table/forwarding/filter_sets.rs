@@ -16,7 +16,7 @@ const LOG_TARGET: &str = "holdfast::table::filter_sets";
 
 /// Maximum distinct combinations of filters and rules in use. All packets of a session with a further
 /// combination are dropped.
-pub const COMBINATIONS_MAX: u16 = u16::MAX - 1;
+pub(crate) const COMBINATIONS_MAX: u16 = u16::MAX - 1;
 /// A number for which the packet threads never get a filter set, so they drop all packets.
 const DROP_ALL: u16 = u16::MAX;
 /// How many missing filters are reported by name. Further ones appear when these have been added.
@@ -104,7 +104,7 @@ impl FilterCombinations {
     }
 
     /// The filters that sessions use and the configuration lacks, if they may have changed since the last call.
-    pub fn take_missing(&mut self) -> Option<BTreeSet<String>> {
+    pub(crate) fn take_missing(&mut self) -> Option<BTreeSet<String>> {
         std::mem::take(&mut self.has_missing_changed)
             .then(|| self.missing.keys().take(MISSING_NAMES_MAX).cloned().collect())
     }

@@ -22,7 +22,7 @@ const BATCH: usize = 64;
 impl ForwardingUpdater {
     /// Withdraws the Framed-IP-Netmask routes of networks that several users turn out to share, and restores
     /// those that may be routed again. Returns `false` if nothing was left to do.
-    pub fn update_netmask_routes(&mut self, table: &Table) -> bool {
+    pub(crate) fn update_netmask_routes(&mut self, table: &Table) -> bool {
         let routes_all = self.config.load().login.netmask_routes == Some(NetmaskRoutes::All);
         let changed = {
             let mut netmasks = self.directory.netmasks();

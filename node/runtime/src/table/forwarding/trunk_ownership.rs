@@ -25,7 +25,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(20);
 
 /// A position in the log, and when this node has applied it.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct AppliedLogPosition {
+pub(crate) struct AppliedLogPosition {
     pub index: u64,
     /// The time since boot.
     pub at: Duration,
@@ -33,7 +33,7 @@ pub struct AppliedLogPosition {
 
 /// Tracks which session holds each VLAN or port, and when this node may attach to it.
 #[derive(Debug)]
-pub struct TrunkOwnership {
+pub(crate) struct TrunkOwnership {
     me: NodeId,
     owners: [NodeId; Group::COUNT],
     /// The tunnel groups for which this process, and not just an earlier process of this node, is the active
@@ -63,7 +63,7 @@ struct FormerOwner {
 
 impl TrunkOwnership {
     /// Creates a state in which no group has an owner.
-    pub fn new(me: NodeId) -> Self {
+    pub(crate) fn new(me: NodeId) -> Self {
         Self {
             me,
             owners: [NodeId::NONE; Group::COUNT],
@@ -81,7 +81,7 @@ impl TrunkOwnership {
     }
 
     /// Adds an open session. Its attachment and its generation never change.
-    pub fn put(
+    pub(crate) fn put(
         &mut self,
         applied: AppliedLogPosition,
         ids: SessionIds,
@@ -94,7 +94,7 @@ impl TrunkOwnership {
         }
     }
 
-    pub fn remove(&mut self, applied: AppliedLogPosition, ids: SessionIds) {
+    pub(crate) fn remove(&mut self, applied: AppliedLogPosition, ids: SessionIds) {
         let Some((attachment, generation)) = self.sessions.remove(&ids) else {
             return;
         };
@@ -107,7 +107,7 @@ impl TrunkOwnership {
     }
 
     /// Records a group's owner.
-    pub fn set_owner(&mut self, applied: AppliedLogPosition, group: Group, owner: NodeId) {
+    pub(crate) fn set_owner(&mut self, applied: AppliedLogPosition, group: Group, owner: NodeId) {
         self.owners[group.index()] = owner;
         let of_group = self.sessions.range(super::sessions_of(group));
         for attachment in of_group.map(|(_, (attachment, _))| attachment.clone()).collect::<Vec<_>>() {
@@ -117,13 +117,13 @@ impl TrunkOwnership {
 
     /// Sets whether this process is the active owner of a tunnel group. Only then are the group's pseudowires
     /// attached.
-    pub fn set_anchored(&mut self, group: Group, is_anchored: bool) {
+    pub(crate) fn set_anchored(&mut self, group: Group, is_anchored: bool) {
         self.anchored[group.index()] = is_anchored;
     }
 
     /// Records a failover from `node`, which gets no new lease before it has applied this entry. Its last lease may
     /// still run, because the leader does not wait for a member that refuses connections.
-    pub fn note_fenced(&mut self, node: NodeId) {
+    pub(crate) fn note_fenced(&mut self, node: NodeId) {
         let of_node =
             self.leaving.iter_mut().filter(|((_, leaving), former)| *leaving == node && !former.is_fenced);
         of_node.for_each(|(_, former)| {
@@ -141,20 +141,20 @@ impl TrunkOwnership {
     }
 
     /// Records that the table was replaced or loaded, so that any node may be a former owner.
-    pub fn note_history_lost(&mut self, applied: AppliedLogPosition) {
+    pub(crate) fn note_history_lost(&mut self, applied: AppliedLogPosition) {
         self.leaving
             .insert((applied.index, NodeId::NONE), FormerOwner { since: applied.at, is_fenced: false });
     }
 
     /// Returns the sessions that must be detached before the last change is reported as applied.
-    pub fn take_detached(&mut self) -> Vec<SessionIds> {
+    pub(crate) fn take_detached(&mut self) -> Vec<SessionIds> {
         std::mem::take(&mut self.detached)
     }
 
     /// Returns the sessions that may be attached now. `has_applied` returns whether a node, or with `NONE`
     /// every other member, has applied an entry. After the timeout `timeout`, a node that has not applied
     /// the entry has no lease either.
-    pub fn take_attached(
+    pub(crate) fn take_attached(
         &mut self,
         now: Duration,
         timeout: Duration,

@@ -121,7 +121,7 @@ impl CustomerLines {
     }
 
     /// Remembers the customer of a line that may be about to release its addresses and prefixes.
-    pub fn note_release(&mut self, now: Duration, ids: SessionIds) {
+    pub(crate) fn note_release(&mut self, now: Duration, ids: SessionIds) {
         while let Some(net) = self.released_until.pop_due(now) {
             self.released.remove(&net);
         }
@@ -188,7 +188,12 @@ impl CustomerLines {
 
     /// The other sessions that hold an address or a prefix of this row. The session itself may be missing from this
     /// index: if one command opens and removes it, its `multi_line` is never seen.
-    pub fn other_holders(&self, ids: SessionIds, vrf: VrfId, row: &SessionRow) -> BTreeSet<SessionIds> {
+    pub(crate) fn other_holders(
+        &self,
+        ids: SessionIds,
+        vrf: VrfId,
+        row: &SessionRow,
+    ) -> BTreeSet<SessionIds> {
         let held = row.ppp.iter().flat_map(|ppp| &ppp.addresses);
         held.filter_map(route_sync::net)
             .flat_map(|net| self.holders(vrf, net))

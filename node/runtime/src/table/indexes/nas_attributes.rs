@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use super::undecodable::RowId;
 
 /// Returns this node's source address for packets to a server.
-pub type SourceLookup = fn(IpAddr) -> Option<IpAddr>;
+pub(crate) type SourceLookup = fn(IpAddr) -> Option<IpAddr>;
 
 /// Lets other threads build a session's RADIUS requests without a table query.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ pub struct NasIndex {
 }
 
 impl NasIndex {
-    pub fn set_source_lookup(&self, lookup: SourceLookup) {
+    pub(crate) fn set_source_lookup(&self, lookup: SourceLookup) {
         self.source_lookup.get_or_init(|| lookup);
         self.configured.store(None);
     }
@@ -59,7 +59,7 @@ impl NasIndex {
     }
 
     /// See [`Table::owed_extensions`].
-    pub fn of_record(&self, sequence: u64) -> Extensions {
+    pub(crate) fn of_record(&self, sequence: u64) -> Extensions {
         self.records.lock().get(&sequence).cloned().unwrap_or_default()
     }
 

@@ -36,7 +36,7 @@ impl TunnelIdAllocator {
     }
 
     /// Releases a reserved ID whose tunnel was never created.
-    pub fn give_back(&self, id: TunnelId) {
+    pub(crate) fn give_back(&self, id: TunnelId) {
         self.of(id).store(0, Relaxed);
     }
 

@@ -10,7 +10,7 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use parking_lot::{RwLock, RwLockReadGuard};
 
 /// Identifies the row of a session, or that of the tunnel itself.
-pub type RowId = (TunnelId, Option<SessionId>);
+pub(crate) type RowId = (TunnelId, Option<SessionId>);
 
 /// The undecodable rows, normally none. The table thread writes this index, and any thread reads it.
 #[derive(Debug, Default)]

@@ -110,7 +110,7 @@ impl FailureDetector {
 
     /// Transfers the leadership away from a witness, which should lead only while no other member can. Call
     /// this once per Raft tick.
-    pub fn pass_leadership_on(&mut self, replica: &mut Replica) {
+    pub(crate) fn pass_leadership_on(&mut self, replica: &mut Replica) {
         let (is_witness, unwilling) =
             (self.members.is_witness(self.node), || self.members.unwilling_leaders());
         if let Some(to) = self.core.step_down_if_witness(replica, is_witness, unwilling) {
@@ -188,7 +188,7 @@ impl FailureDetector {
 
     /// Records that an Assign proposal was decided or lost. `applied` is the last applied log index at that
     /// time.
-    pub fn assign_judged(&mut self, from: NodeId, applied: u64) {
+    pub(crate) fn assign_judged(&mut self, from: NodeId, applied: u64) {
         self.core.handle_verdict(from, applied);
     }
 

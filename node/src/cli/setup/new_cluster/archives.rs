@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 use super::Files;
 use crate::cli::CliError;
 
-pub const CONFIG_FILE: &str = "holdfast.toml";
+pub(crate) const CONFIG_FILE: &str = "holdfast.toml";
 
 pub(super) fn new_authority(cluster: &str, files: &mut Files) -> Result<CertificateAuthority, CliError> {
     let authority = CertificateAuthority::new(cluster, validity()).map_err(certificate_error)?;

@@ -8,7 +8,7 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Args, Serialize, Deserialize)]
-pub struct NetworkPlan {
+pub(crate) struct NetworkPlan {
     /// Name of a member and its address in the management network; repeat for each member
     #[arg(long = "member", value_name = "NAME=ADDRESS", value_delimiter = ',')]
     pub members: Vec<Member>,
@@ -63,18 +63,18 @@ pub struct NetworkPlan {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Member {
+pub(super) struct Member {
     pub name: String,
     pub address: IpAddr,
 }
 
 /// A router's addresses. In each family, there is one for all members or one for each.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Router(pub Vec<IpNet>);
+pub(super) struct Router(pub Vec<IpNet>);
 
 impl NetworkPlan {
     /// The flags that must still be given.
-    pub fn missing(&self) -> Vec<&'static str> {
+    pub(super) fn missing(&self) -> Vec<&'static str> {
         let flags = [
             (self.members.is_empty(), "--member"),
             (self.anycast.is_empty(), "--anycast"),
@@ -91,7 +91,7 @@ impl NetworkPlan {
     }
 
     /// Checks what the configuration file cannot show.
-    pub fn validate(&self) -> Result<(), String> {
+    pub(super) fn validate(&self) -> Result<(), String> {
         if !self.missing().is_empty() {
             return Err(format!(
                 "missing: {}; in a terminal, the command asks for them",
@@ -120,7 +120,7 @@ impl NetworkPlan {
     }
 
     /// Takes the members of `added`, and the routers' addresses for them.
-    pub fn add_members(&mut self, added: Self) -> Result<(), String> {
+    pub(crate) fn add_members(&mut self, added: Self) -> Result<(), String> {
         let counts = |plan: &Self| [&plan.routers, &plan.lac_routers, &plan.core_routers].map(Vec::len);
         if ![[0; 3], counts(self)].contains(&counts(&added)) {
             return Err("give all routers as in the first run, each with its addresses for the new members"
@@ -135,25 +135,25 @@ impl NetworkPlan {
         Ok(())
     }
 
-    pub fn all_routers(&self) -> impl Iterator<Item = &Router> {
+    pub(super) fn all_routers(&self) -> impl Iterator<Item = &Router> {
         self.routers.iter().chain(&self.lac_routers).chain(&self.core_routers)
     }
 }
 
 impl Router {
-    pub fn family(&self, is_ipv4: bool) -> Vec<IpNet> {
+    pub(super) fn family(&self, is_ipv4: bool) -> Vec<IpNet> {
         self.0.iter().copied().filter(|net| net.addr().is_ipv4() == is_ipv4).collect()
     }
 
     /// The router's addresses on its link to the member with this index.
-    pub fn towards(&self, member: usize) -> impl Iterator<Item = IpAddr> {
+    pub(crate) fn towards(&self, member: usize) -> impl Iterator<Item = IpAddr> {
         [true, false]
             .map(|it| self.family(it))
             .into_iter()
             .filter_map(move |all| Some(all.get(member).or(all.first())?.addr()))
     }
 
-    pub fn validate(&self, members: usize) -> Result<(), String> {
+    pub(super) fn validate(&self, members: usize) -> Result<(), String> {
         match [true, false]
             .map(|it| self.family(it))
             .into_iter()
@@ -200,7 +200,7 @@ impl FromStr for Member {
     }
 }
 
-pub fn parse_prefix(text: &str) -> Result<IpNet, &'static str> {
+pub(crate) fn parse_prefix(text: &str) -> Result<IpNet, &'static str> {
     text.parse()
         .or_else(|_| text.parse::<IpAddr>().map(IpNet::from))
         .map_err(|_| "must be an address or a prefix, such as 10.10.0.0/16")

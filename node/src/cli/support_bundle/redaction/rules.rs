@@ -1,7 +1,7 @@
 //! Classifies the text fields of reports, the labels of metrics, and the texts of problems.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rule {
+pub(crate) enum Rule {
     Public,
     /// A name or an address, which gets an alias. Any peer counts, because a LAC can be one person's VPN client.
     Personal,
@@ -83,7 +83,7 @@ const FIELDS: &[(&str, Rule, &str)] = &[
 
 /// The rules for the subject and for the text of each problem.
 #[rustfmt::skip]
-pub const PROBLEMS: &[(Rule, Rule, &str)] = &[
+pub(crate) const PROBLEMS: &[(Rule, Rule, &str)] = &[
     (Public, Public, "restart_needed bird_config_outdated lac_profile_missing"),
     (Public, Public, "removed disk_full disk_low isolated no_quorum promotion_needed addresses_held"),
     (Public, Public, "riding_through no_ride_through counters_missing stalling hung table_failed nic_queues"),
@@ -103,7 +103,7 @@ pub const PROBLEMS: &[(Rule, Rule, &str)] = &[
 
 impl Rule {
     /// `code` is that of the problem or event that has the field.
-    pub fn of_field(object: &str, field: &str, code: &str) -> Self {
+    pub(crate) fn of_field(object: &str, field: &str, code: &str) -> Self {
         let is_problem = matches!(object, "problems" | "status.conditions" | "cluster.conditions");
         let is_event = object == "timeline.events";
         let problem = || PROBLEMS.iter().find(|row| lists(row.2, code)).unwrap_or(&(Personal, Foreign, ""));
@@ -118,7 +118,7 @@ impl Rule {
         }
     }
 
-    pub fn of_label(label: &str) -> Self {
+    pub(crate) fn of_label(label: &str) -> Self {
         Self::of_field(LABELS, label, "")
     }
 }

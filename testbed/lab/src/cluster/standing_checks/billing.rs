@@ -31,11 +31,11 @@ pub fn by_session(records: &[AccountingRecord]) -> BTreeMap<&str, SessionAccount
 }
 
 impl SessionAccountingRecords<'_> {
-    pub fn user(&self) -> &str {
+    pub(crate) fn user(&self) -> &str {
         &self.0[0]["User-Name"]
     }
 
-    pub fn label(&self) -> Option<CallAccountingKey> {
+    pub(crate) fn label(&self) -> Option<CallAccountingKey> {
         Some(CallAccountingKey {
             nas_port: self.0[0].get("NAS-Port")?.parse().ok()?,
             serial: self.0[0].get("Acct-Tunnel-Connection")?.parse().ok()?,

@@ -17,10 +17,10 @@ use crate::load_generator::{
 };
 
 /// The names of the users and of the LACs start with this.
-pub const CANARY: &str = "canary";
-pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 230);
+pub(crate) const CANARY: &str = "canary";
+pub(super) const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 230);
 /// Each LAC has one tunnel. With this many, every node is likely to own one.
-pub const LACS: u16 = 12;
+pub(super) const LACS: u16 = 12;
 const LINES: u32 = LACS as u32;
 const PING_INTERVAL_MS: u64 = 200;
 /// A call is cleared and placed again if PPP has not started within this time.
@@ -33,7 +33,7 @@ const POLL: Duration = Duration::from_millis(500);
 
 /// The running canaries. They end on [`Self::stop`] or on drop.
 #[derive(Debug)]
-pub struct CanarySubscribers {
+pub(crate) struct CanarySubscribers {
     /// Prefix of the user names, which end in a number.
     pub prefix: String,
     /// For each login, the subscriber and the time from the first attempt to the success.
@@ -50,7 +50,7 @@ enum CanaryState {
 impl CanarySubscribers {
     /// Starts the canaries and waits for their logins. `round` is part of the user names, so that each run
     /// has its own line quality graphs.
-    pub fn start(bed: &ChaosLab, origin: Instant, round: u64) -> Result<Self> {
+    pub(super) fn start(bed: &ChaosLab, origin: Instant, round: u64) -> Result<Self> {
         let prefix = format!("{CANARY}{round}-");
         let plan = LoadGeneratorConfig {
             lacs: LACS,
@@ -79,12 +79,12 @@ impl CanarySubscribers {
     }
 
     /// The users that stay online.
-    pub fn steady_users(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn steady_users(&self) -> impl Iterator<Item = String> {
         (0..LINES).map(|number| format!("{}{number}", self.prefix))
     }
 
     /// Waits for the logins in progress, and returns the LACs.
-    pub fn stop(&mut self) -> Result<Simulator> {
+    pub(super) fn stop(&mut self) -> Result<Simulator> {
         let (stop, thread) = self.thread.take().expect("they are stopped once");
         drop(stop);
         thread.join().expect("the thread does not panic")

@@ -37,14 +37,14 @@ pub struct CallTraffic {
 }
 
 #[derive(Debug, Default)]
-pub struct TrafficMeter {
+pub(crate) struct TrafficMeter {
     pub calls: BTreeMap<CallAccountingKey, CallTraffic>,
     by_lac_ids: BTreeMap<u32, CallAccountingKey>,
 }
 
 impl TrafficMeter {
     /// Counts an IPv4 packet captured on a link of `node`, in either direction.
-    pub fn count(&mut self, at: Duration, node: u8, packet: &[u8]) {
+    pub(crate) fn count(&mut self, at: Duration, node: u8, packet: &[u8]) {
         for (offset, label, lac_ids) in CallAccountingKey::find_all(packet) {
             let (ping, is_tunnelled) = (&packet[offset..], offset > 0);
             if is_tunnelled && packet[9] == ICMP {

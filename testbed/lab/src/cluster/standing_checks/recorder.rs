@@ -41,15 +41,15 @@ impl FaultRegistry {
         lock(&self.0).is_radius_down = is_down;
     }
 
-    pub fn set_pinned(&self, node: Option<u8>) {
+    pub(crate) fn set_pinned(&self, node: Option<u8>) {
         lock(&self.0).pinned = node;
     }
 
-    pub fn set_process(&self, node: u8, pid: Option<u32>, fault_dir: PathBuf) {
+    pub(crate) fn set_process(&self, node: u8, pid: Option<u32>, fault_dir: PathBuf) {
         lock(&self.0).members.insert(node, (pid, fault_dir));
     }
 
-    pub fn remove(&self, node: u8) {
+    pub(crate) fn remove(&self, node: u8) {
         lock(&self.0).members.remove(&node);
     }
 
@@ -84,7 +84,7 @@ fn daemon_state(parent: u32) -> Option<ProcessStatus> {
 }
 
 #[derive(Debug, Default)]
-pub struct LabRecording {
+pub(crate) struct LabRecording {
     pub meter: TrafficMeter,
     pub timeline: Timeline,
     ports: Vec<(u8, VlanPort)>,
@@ -112,7 +112,11 @@ pub struct LabRecorder {
 }
 
 impl LabRecorder {
-    pub fn start(faults: FaultRegistry, mesh: &EmulatedClusterNetwork, relay: &RadiusRelay) -> Result<Self> {
+    pub(crate) fn start(
+        faults: FaultRegistry,
+        mesh: &EmulatedClusterNetwork,
+        relay: &RadiusRelay,
+    ) -> Result<Self> {
         let (origin, recording) = (Instant::now(), Arc::<Mutex<LabRecording>>::default());
         let (cuts, is_held) = (mesh.watch_partitions(), relay.watch_logins_held());
         let (shared, (stop, stopped)) = (recording.clone(), mpsc::channel());
@@ -127,7 +131,7 @@ impl LabRecorder {
     }
 
     /// Captures on a router's link to a node.
-    pub fn capture(&self, router: &Namespace, node: u8) -> Result<()> {
+    pub(crate) fn capture(&self, router: &Namespace, node: u8) -> Result<()> {
         let port = VlanPort::open(router, &format!("n{node}"), None)?;
         port.reserve(CAPTURE_BYTES)?;
         lock(&self.recording).ports.push((node, port));
@@ -135,7 +139,7 @@ impl LabRecorder {
     }
 
     /// Returns the up-to-date recording. Recording pauses while the guard is held.
-    pub fn recording(&self) -> MutexGuard<'_, LabRecording> {
+    pub(crate) fn recording(&self) -> MutexGuard<'_, LabRecording> {
         let mut recording = lock(&self.recording);
         recording.read_ports(self.origin.elapsed());
         recording

@@ -7,10 +7,10 @@ use holdfast_management::api::{Measurement, SessionInfo, StatusReport, TunnelInf
 
 use super::timeline::{LabSnapshot, TimeSpan, Timeline};
 
-pub const LOGIN_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const LOGIN_LIMIT: Duration = Duration::from_secs(30);
 
 /// Returns the longest part of a subscriber's wait during which the cluster had a healthy quorum and RADIUS.
-pub fn login_delay(wait: &TimeSpan, timeline: &Timeline) -> Duration {
+pub(crate) fn login_delay(wait: &TimeSpan, timeline: &Timeline) -> Duration {
     let spans = timeline.spans(Duration::ZERO, LabSnapshot::must_accept_logins);
     let overlap = |span: &TimeSpan| span.end.min(wait.end).saturating_sub(span.start.max(wait.start));
     spans.iter().map(overlap).max().unwrap_or_default()
@@ -18,7 +18,7 @@ pub fn login_delay(wait: &TimeSpan, timeline: &Timeline) -> Duration {
 
 /// Lists the time intervals of a graph that report loss or echo anomalies, although the line has answered
 /// every LCP echo.
-pub fn false_loss(bins: &[Measurement]) -> Vec<String> {
+pub(crate) fn false_loss(bins: &[Measurement]) -> Vec<String> {
     let spurious = bins.iter().filter(|bin| bin.lost > 0 || bin.echoes.is_some());
     let describe = |bin: &Measurement| {
         let (lost, probes, from) = (bin.lost, bin.probes, bin.from_unix_s);
@@ -30,7 +30,7 @@ pub fn false_loss(bins: &[Measurement]) -> Vec<String> {
 
 /// The tunnels, sessions and status of one node.
 #[derive(Debug, Default)]
-pub struct NodeSnapshot {
+pub(crate) struct NodeSnapshot {
     pub tunnels: Vec<TunnelInfo>,
     pub sessions: Vec<SessionInfo>,
     pub status: StatusReport,
@@ -38,7 +38,7 @@ pub struct NodeSnapshot {
 
 /// Lists the resources that a node should have released. `has_left` returns whether a tunnel's LAC has closed
 /// it; the site-to-site tunnels and the xl2tpd client stay connected.
-pub fn leftovers(held: &NodeSnapshot, has_left: impl Fn(&TunnelInfo) -> bool) -> Vec<String> {
+pub(super) fn leftovers(held: &NodeSnapshot, has_left: impl Fn(&TunnelInfo) -> bool) -> Vec<String> {
     let (staying, left): (Vec<_>, Vec<_>) =
         held.tunnels.iter().partition(|tunnel| !has_left(tunnel) && tunnel.state != "half_open");
     let staying: BTreeSet<u16> = staying.iter().map(|tunnel| tunnel.tunnel_id).collect();

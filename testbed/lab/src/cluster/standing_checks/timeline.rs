@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 /// A period, measured from the start of the lab.
-pub type TimeSpan = Range<Duration>;
+pub(crate) type TimeSpan = Range<Duration>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessStatus {
@@ -37,7 +37,7 @@ impl LabSnapshot {
 
     /// Whether the node cannot report its traffic counters: it is down, or is partitioned from a majority
     /// that can send accounting Stops without it.
-    pub fn cannot_report(&self, node: u8) -> bool {
+    pub(crate) fn cannot_report(&self, node: u8) -> bool {
         let has_majority = |node| self.has_majority(node, |node| self.is_running(node));
         !self.is_running(node) || (!has_majority(node) && self.members.keys().copied().any(has_majority))
     }

@@ -18,7 +18,7 @@ const REDIAL_AFTER: std::ops::Range<Duration> = Duration::from_secs(2)..Duration
 
 /// Calls still to be placed, and how fast.
 #[derive(Debug, Default)]
-pub struct DialSchedule {
+pub(crate) struct DialSchedule {
     remaining: u32,
     /// Interval between calls. Zero means no pacing.
     gap: Duration,
@@ -31,12 +31,12 @@ pub struct DialSchedule {
 
 impl DialSchedule {
     /// Calls that are still to be placed.
-    pub fn remaining(&self) -> u32 {
+    pub(super) fn remaining(&self) -> u32 {
         self.remaining
     }
 
     /// Returns when the next call is due, unless the concurrency limit is reached.
-    pub fn poll_timeout(&self, pending: u64) -> Option<Duration> {
+    pub(super) fn poll_timeout(&self, pending: u64) -> Option<Duration> {
         (self.remaining > 0 && pending < self.concurrency).then_some(self.next)
     }
 }
@@ -54,7 +54,7 @@ impl LacFleet {
     }
 
     /// Places a call for each idle subscriber from index `from` on, instead of the calls still to be placed.
-    pub fn dial_from(&mut self, now: Duration, from: u32) {
+    pub(crate) fn dial_from(&mut self, now: Duration, from: u32) {
         let remaining = (self.subscribers.len() as u32).saturating_sub(from);
         self.dialler =
             DialSchedule { remaining, gap: Duration::ZERO, next: now, concurrency: u64::MAX, cursor: from };
@@ -210,7 +210,7 @@ impl LacFleet {
     }
 
     /// Discards the state of tunnels without notifying the LNS, as if their LAC had lost power.
-    pub fn drop_tunnels_silently(&mut self, now: Duration, tunnels: Option<u32>) {
+    pub(crate) fn drop_tunnels_silently(&mut self, now: Duration, tunnels: Option<u32>) {
         let count = tunnels.unwrap_or(u32::MAX).min(self.tunnels.len() as u32);
         for index in 0..count {
             self.counts.tunnels_open -= u64::from(self.is_tunnel_up(index));

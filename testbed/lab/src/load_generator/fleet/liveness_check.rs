@@ -18,14 +18,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A separate ping interval for the first `sessions` subscribers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FastPingSettings {
+pub(crate) struct FastPingSettings {
     pub sessions: u32,
     pub interval: Duration,
 }
 
 /// A liveness check in progress.
 #[derive(Debug)]
-pub struct LivenessCheck {
+pub(crate) struct LivenessCheck {
     deadline: Duration,
     repeat: Duration,
     tunnels: Vec<u32>,
@@ -34,7 +34,7 @@ pub struct LivenessCheck {
 }
 
 impl LivenessCheck {
-    pub fn poll_timeout(&self) -> Duration {
+    pub(super) fn poll_timeout(&self) -> Duration {
         self.deadline.min(self.repeat)
     }
 
@@ -54,7 +54,7 @@ impl LivenessCheck {
 
 impl LacFleet {
     /// Sets the ping interval and target. An interval of zero disables pings.
-    pub fn set_ping(
+    pub(crate) fn set_ping(
         &mut self,
         now: Duration,
         interval_ms: u64,
@@ -257,7 +257,7 @@ impl LacFleet {
     }
 
     /// Starts withholding the clients' Configure-Acks, or stops and sends the withheld ones.
-    pub fn set_hold(&mut self, now: Duration, on: bool) {
+    pub(crate) fn set_hold(&mut self, now: Duration, on: bool) {
         self.hold = on;
         if on {
             return;

@@ -9,7 +9,7 @@ use super::calls::millis;
 
 /// The start of an outage measurement, and each tunnel's progress since then.
 #[derive(Debug)]
-pub struct OutageMeasurement {
+pub(crate) struct OutageMeasurement {
     at: Duration,
     sessions: u64,
     /// Indexed like the fleet's tunnels.
@@ -27,25 +27,25 @@ struct TunnelRecoveryTimes {
 }
 
 impl OutageMeasurement {
-    pub fn note_hello_sent(&mut self, tunnel: u32, now: Duration) {
+    pub(crate) fn note_hello_sent(&mut self, tunnel: u32, now: Duration) {
         self.tunnels[tunnel as usize].hello_sent |= now >= self.at;
     }
 
     /// Records a HELLO acknowledgement, but only if a HELLO was sent after the mark. Other acknowledgements
     /// may have been in flight before the fault.
-    pub fn note_hello_answered(&mut self, tunnel: u32, now: Duration) {
+    pub(crate) fn note_hello_answered(&mut self, tunnel: u32, now: Duration) {
         let mark = &mut self.tunnels[tunnel as usize];
         if mark.hello_sent {
             mark.answered.get_or_insert(now);
         }
     }
 
-    pub fn note_call_placed(&mut self, tunnel: u32) {
+    pub(crate) fn note_call_placed(&mut self, tunnel: u32) {
         self.tunnels[tunnel as usize].called = true;
     }
 
     /// Records that a call requested at `requested` has come up.
-    pub fn note_call_opened(&mut self, tunnel: u32, requested: Duration, now: Duration) {
+    pub(crate) fn note_call_opened(&mut self, tunnel: u32, requested: Duration, now: Duration) {
         if requested >= self.at {
             self.tunnels[tunnel as usize].opened.get_or_insert(now);
         }

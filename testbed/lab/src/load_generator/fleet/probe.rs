@@ -13,7 +13,7 @@ const UNMEASURED_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Schedules one HELLO per `interval`.
 #[derive(Debug)]
-pub struct HelloScheduler {
+pub(crate) struct HelloScheduler {
     tunnels: Range<u32>,
     interval: Duration,
     next: Duration,
@@ -22,14 +22,14 @@ pub struct HelloScheduler {
 }
 
 impl HelloScheduler {
-    pub fn poll_timeout(&self) -> Duration {
+    pub(super) fn poll_timeout(&self) -> Duration {
         self.next
     }
 }
 
 impl LacFleet {
     /// Sets the interval between HELLOs, and the retransmission interval (`repeat`) of the measuring tunnels.
-    pub fn set_probe(&mut self, now: Duration, interval: Option<Duration>, repeat: Option<Duration>) {
+    pub(crate) fn set_probe(&mut self, now: Duration, interval: Option<Duration>, repeat: Option<Duration>) {
         let measuring = self.measuring_tunnels();
         self.repeat = repeat;
         measuring.clone().for_each(|index| self.tunnels[index as usize].set_retransmit_interval(repeat));

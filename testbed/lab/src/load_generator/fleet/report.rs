@@ -14,7 +14,7 @@ const MAX_REASONS: usize = 32;
 
 /// Running totals.
 #[derive(Debug, Default)]
-pub struct RunningTotals {
+pub(crate) struct RunningTotals {
     pub requested: u64,
     pub established: u64,
     pub pending: u64,
@@ -48,11 +48,11 @@ pub struct RunningTotals {
 }
 
 impl RunningTotals {
-    pub fn failed(&mut self, reason: &str) {
+    pub(super) fn failed(&mut self, reason: &str) {
         count_reason(&mut self.failures, reason);
     }
 
-    pub fn lost(&mut self, reason: &str) {
+    pub(super) fn lost(&mut self, reason: &str) {
         count_reason(&mut self.losses, reason);
     }
 }
@@ -161,7 +161,7 @@ impl LacFleet {
     }
 
     /// Resets the setup latencies and ping gaps for a new measurement.
-    pub fn reset_measurements(&mut self) {
+    pub(crate) fn reset_measurements(&mut self) {
         self.counts.setups.clear();
         (self.counts.first_sccrq, self.counts.first_icrq) = (None, None);
         self.counts.last_opened = None;

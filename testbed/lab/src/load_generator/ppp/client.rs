@@ -38,7 +38,7 @@ pub struct LoginSettings {
 
 /// Inputs and output buffer for one step of the client.
 #[derive(Debug)]
-pub struct Context<'a> {
+pub(crate) struct Context<'a> {
     pub now: Duration,
     pub login: &'a LoginSettings,
     /// Whether the network may duplicate packets. If so, an exact copy of the last request on an open link is
@@ -59,7 +59,7 @@ impl Context<'_> {
 
 /// An event that the client reports to its caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
+pub(crate) enum Event {
     /// IPCP is open with this address.
     Opened { address: Ipv4Addr },
     /// The server renegotiated an open link.
@@ -78,7 +78,7 @@ pub enum Event {
 
 /// The client's PPP phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub(crate) enum Phase {
     /// Waiting for the server's first LCP request.
     Quiet,
     Establish,
@@ -123,7 +123,7 @@ impl NegotiationState {
 
 /// A subscriber's end of one PPP link.
 #[derive(Debug)]
-pub struct Client {
+pub(crate) struct Client {
     phase: Phase,
     deadline: Option<Duration>,
     lcp: NegotiationState,
@@ -152,7 +152,7 @@ pub struct Client {
 impl Client {
     /// Starts a client on a new link. If `eager`, it sends its LCP request at once; otherwise it waits a
     /// second for the server's.
-    pub fn start(ctx: &mut Context<'_>, eager: bool) -> Self {
+    pub(crate) fn start(ctx: &mut Context<'_>, eager: bool) -> Self {
         let mut client = Self::new(ctx);
         if eager {
             client.send_lcp_request(ctx);
@@ -187,42 +187,42 @@ impl Client {
         }
     }
 
-    pub fn phase(&self) -> Phase {
+    pub(crate) fn phase(&self) -> Phase {
         self.phase
     }
 
     /// Returns the client's address, which is unspecified until IPCP assigns one.
-    pub fn address(&self) -> Ipv4Addr {
+    pub(crate) fn address(&self) -> Ipv4Addr {
         self.address
     }
 
     /// The server's address inside the session, once its IPCP request has named it.
-    pub fn server(&self) -> Option<Ipv4Addr> {
+    pub(crate) fn server(&self) -> Option<Ipv4Addr> {
         self.server
     }
 
     /// Returns the number of LCP Configure-Requests from the server, excluding retransmissions.
-    pub fn lcp_requests(&self) -> u32 {
+    pub(crate) fn lcp_requests(&self) -> u32 {
         self.lcp_requests
     }
 
     /// The cipher, if MPPE is negotiated.
-    pub fn mppe(&mut self) -> Option<&mut MppeClientState> {
+    pub(crate) fn mppe(&mut self) -> Option<&mut MppeClientState> {
         self.mppe.as_deref_mut().filter(|mppe| mppe.is_open())
     }
 
     /// Whether the client is withholding its IPCP Configure-Ack.
-    pub fn holds(&self) -> bool {
+    pub(crate) fn holds(&self) -> bool {
         self.held.is_some()
     }
 
     /// Returns when to call `handle_timeout` next.
-    pub fn poll_timeout(&self) -> Option<Duration> {
+    pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         self.deadline
     }
 
     /// Processes a PPP control frame. Data frames are ignored.
-    pub fn handle_frame(&mut self, ctx: &mut Context<'_>, frame: Frame<'_>) -> Option<Event> {
+    pub(crate) fn handle_frame(&mut self, ctx: &mut Context<'_>, frame: Frame<'_>) -> Option<Event> {
         if self.phase == Phase::Ended {
             return None;
         }
@@ -246,7 +246,7 @@ impl Client {
     }
 
     /// Retransmits the unanswered request if the timer has expired.
-    pub fn handle_timeout(&mut self, ctx: &mut Context<'_>) -> Option<Event> {
+    pub(crate) fn handle_timeout(&mut self, ctx: &mut Context<'_>) -> Option<Event> {
         if self.deadline.is_none_or(|deadline| deadline > ctx.now) {
             return None;
         }
@@ -276,20 +276,20 @@ impl Client {
 
     /// Sends an LCP Terminate-Request. [`Event::Finished`] follows when it is acknowledged, or when its one
     /// retransmission times out.
-    pub fn terminate(&mut self, ctx: &mut Context<'_>) {
+    pub(crate) fn terminate(&mut self, ctx: &mut Context<'_>) {
         self.phase = Phase::Terminating;
         self.lcp.restart();
         self.repeat_terminate(ctx);
     }
 
     /// Sends an LCP Echo-Request.
-    pub fn send_echo(&self, ctx: &mut Context<'_>) {
+    pub(crate) fn send_echo(&self, ctx: &mut Context<'_>) {
         let magic = self.sent_magic().to_be_bytes();
         ctx.send(packet::PROTOCOL_LCP, packet::ECHO_REQUEST, self.lcp.id, &magic);
     }
 
     /// Sends the held Configure-Ack, if there is one.
-    pub fn release(&mut self, ctx: &mut Context<'_>) -> Option<Event> {
+    pub(crate) fn release(&mut self, ctx: &mut Context<'_>) -> Option<Event> {
         let (id, options) = self.held.take()?;
         self.acknowledge_ipcp(ctx, id, &options)
     }

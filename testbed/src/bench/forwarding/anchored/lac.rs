@@ -12,10 +12,10 @@ use holdfast_protocol::header::{self, DataHeader, Packet};
 use super::topology::{ClusterTopology, LAC, LNS};
 use super::{BenchSessionKind, Result};
 
-pub const SESSIONS: u16 = 100;
+pub(crate) const SESSIONS: u16 = 100;
 
 /// The settings of the nodes' first `[[lac]]` section, followed by a second section.
-pub const PROFILES: &str =
+pub(crate) const PROFILES: &str =
     "host_name = \"Mppe\"\nmppe = \"required\"\n\n[[lac]]\nname = \"others\"\nhost_name = \"*\"";
 
 /// Includes the time for the cluster's first election.
@@ -25,7 +25,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
 const IDLE_TIME: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
-pub struct Lac {
+pub(crate) struct Lac {
     name: String,
     lac: ScriptedLac,
     socket: UdpSocket,
@@ -33,18 +33,18 @@ pub struct Lac {
 }
 
 /// The `[[user]]` sections for the names that [`ScriptedLac`] gives its subscribers.
-pub fn users() -> String {
+pub(crate) fn users() -> String {
     let numbers = (1..=3u32).flat_map(|tunnel| (1..=SESSIONS).map(move |call| tunnel << 8 | u32::from(call)));
     numbers.map(|name| format!("[[user]]\nname = \"{name}\"\npassword = \"pw\"\n")).collect()
 }
 
 impl Lac {
-    pub fn dial(bed: &ClusterTopology, kind: BenchSessionKind) -> Result<Self> {
+    pub(crate) fn dial(bed: &ClusterTopology, kind: BenchSessionKind) -> Result<Self> {
         Self::dial_as(bed, kind, SESSIONS, false)
     }
 
     /// Dials two plain sessions, of which the first also negotiates IPv6.
-    pub fn dial_with_ipv6(bed: &ClusterTopology) -> Result<Self> {
+    pub(crate) fn dial_with_ipv6(bed: &ClusterTopology) -> Result<Self> {
         Self::dial_as(bed, BenchSessionKind::Plain, 2, true)
     }
 
@@ -128,21 +128,25 @@ impl Lac {
         Ok(true)
     }
 
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    pub fn socket(&self) -> &UdpSocket {
+    pub(crate) fn socket(&self) -> &UdpSocket {
         &self.socket
     }
 
-    pub fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
         self.lac.line.calls.values().map(|call| call.client.address())
     }
 
     /// Builds `count` data messages, round-robin over the sessions. `packet` builds an IPv4 packet from a
     /// subscriber's address. An MPPE message can be sent only once, so none is repeated.
-    pub fn data_messages(&mut self, count: usize, packet: impl Fn(Ipv4Addr) -> Vec<u8>) -> Vec<Vec<u8>> {
+    pub(crate) fn data_messages(
+        &mut self,
+        count: usize,
+        packet: impl Fn(Ipv4Addr) -> Vec<u8>,
+    ) -> Vec<Vec<u8>> {
         let line = &mut self.lac.line;
         let tunnel = line.connection.peer().tunnel.expect("the tunnel is up");
         let mut calls: Vec<_> =

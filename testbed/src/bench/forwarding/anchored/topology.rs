@@ -28,16 +28,16 @@ use super::super::topology::{POOL, SINK, quiet_router};
 use super::{Result, lac};
 
 /// The anycast address.
-pub const LNS: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, 1), 1701);
-pub const LAC: Ipv4Addr = Ipv4Addr::new(10, 72, 0, 2);
-pub const CORE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
+pub(crate) const LNS: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, 1), 1701);
+pub(crate) const LAC: Ipv4Addr = Ipv4Addr::new(10, 72, 0, 2);
+pub(crate) const CORE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
 
 /// Disables keepalives, because the LAC stops responding once the sessions are up.
 const SECTIONS: &str = "[ppp]\necho_interval = \"0s\"\nauth = [\"pap\", \"ms-chap-v2\"]\n";
 const L2TP_LINES: &str = "hello_interval = \"0s\"";
 
 #[derive(Debug)]
-pub struct Member {
+pub(crate) struct Member {
     id: u8,
     pub node: NodeUnderTest,
     /// Counts the packets that this member has sent to the outside namespace.
@@ -46,7 +46,7 @@ pub struct Member {
 }
 
 #[derive(Debug)]
-pub struct ClusterTopology {
+pub(crate) struct ClusterTopology {
     pub members: Vec<Member>,
     pub outside: Namespace,
     _certificates: tempfile::TempDir,
@@ -54,7 +54,7 @@ pub struct ClusterTopology {
 
 /// The variants of a [`ClusterTopology`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ClusterOptions<'a> {
+pub(crate) struct ClusterOptions<'a> {
     pub has_fast_path: bool,
     /// Whether the link to member N also has 2001:db8:N::/64.
     pub has_ipv6: bool,
@@ -64,18 +64,23 @@ pub struct ClusterOptions<'a> {
 
 impl ClusterTopology {
     /// Starts two members without the fast path.
-    pub fn build(program: &Path, cores: &CpuCoreAssignment) -> Result<Self> {
+    pub(crate) fn build(program: &Path, cores: &CpuCoreAssignment) -> Result<Self> {
         Self::with_members(2, program, cores, lac::users())
     }
 
     /// Starts `count` members. `users` contains the `[[user]]` sections and any further configuration.
-    pub fn with_members(count: u8, program: &Path, cores: &CpuCoreAssignment, users: String) -> Result<Self> {
+    pub(crate) fn with_members(
+        count: u8,
+        program: &Path,
+        cores: &CpuCoreAssignment,
+        users: String,
+    ) -> Result<Self> {
         let options = ClusterOptions { has_fast_path: count > 2, ..ClusterOptions::default() };
         Self::with_options(count, program, cores, users, options)
     }
 
     /// Like [`Self::with_members`]. The function is long because each step needs the results of the earlier ones.
-    pub fn with_options(
+    pub(crate) fn with_options(
         count: u8,
         program: &Path,
         cores: &CpuCoreAssignment,
@@ -144,13 +149,13 @@ impl ClusterTopology {
     }
 
     /// Binds a UDP socket in the outside namespace.
-    pub fn bind(&self, address: Ipv4Addr) -> Result<UdpSocket> {
+    pub(crate) fn bind(&self, address: Ipv4Addr) -> Result<UdpSocket> {
         Ok(self.outside.enter(|| UdpSocket::bind((address, 0)))??)
     }
 
     /// Makes the outside namespace drop packets for the LACs right after counting them, which minimizes the
     /// cost on the members' CPU core. The LACs can still send.
-    pub fn discard_arrivals(&self) -> Result<()> {
+    pub(crate) fn discard_arrivals(&self) -> Result<()> {
         self.outside.ip("rule add preference 2 lookup local")?;
         self.outside.ip(&format!("rule add preference 1 from {} blackhole", LNS.ip()))?;
         self.outside.ip("rule del preference 0")?;
@@ -158,7 +163,7 @@ impl ClusterTopology {
     }
 
     /// Sends both directions' traffic to this member.
-    pub fn route_to(&self, member: &Member) -> Result<()> {
+    pub(crate) fn route_to(&self, member: &Member) -> Result<()> {
         for prefix in [&LNS.ip().to_string(), POOL] {
             self.outside.ip(&format!("route replace {prefix} via 10.72.{}.1", member.id))?;
         }
@@ -166,7 +171,7 @@ impl ClusterTopology {
     }
 
     /// The owner of the tunnel of the LAC with this host name, and the other member.
-    pub fn owner_and_other(&self, lac: &str) -> Result<[&Member; 2]> {
+    pub(crate) fn owner_and_other(&self, lac: &str) -> Result<[&Member; 2]> {
         let (first, second) = (&self.members[0], &self.members[1]);
         let text = first.node.ask(&["tunnels", "--json"])?;
         let tunnels: Vec<TunnelInfo> = serde_json::from_str(&text)?;
@@ -176,14 +181,14 @@ impl ClusterTopology {
     }
 
     /// Bytes of UDP payload that both members have sent to the outside.
-    pub fn arrived(&self) -> holdfast_host::Result<u64> {
+    pub(crate) fn arrived(&self) -> holdfast_host::Result<u64> {
         self.members.iter().map(|member| Ok(member.arrivals.read()?.payload())).sum()
     }
 }
 
 impl Member {
     /// Returns the CPU time that the member's process has used.
-    pub fn cpu_time(&self) -> Result<Duration> {
+    pub(crate) fn cpu_time(&self) -> Result<Duration> {
         Ok(cpu::process_cpu_time(self.node.daemon.pid().ok_or("a member has ended")?)?)
     }
 }

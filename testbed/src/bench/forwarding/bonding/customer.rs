@@ -19,10 +19,10 @@ use super::{Case, Result, TIMEOUT};
 
 /// Shorter than the delay differences, so that a change of line would reorder the packets.
 const VOICE_INTERVAL: Duration = Duration::from_millis(4);
-pub const VOICE_BYTES: usize = 32;
+pub(crate) const VOICE_BYTES: usize = 32;
 
 /// The core reaches host N through member N. Host 2 has the lines' own address, and the others are in their route.
-pub struct Customer<'a> {
+pub(crate) struct Customer<'a> {
     pub bed: &'a ClusterTopology,
     pub number: u8,
     pub lines: Arc<Lines>,
@@ -30,14 +30,14 @@ pub struct Customer<'a> {
 }
 
 /// The payload bytes that the hosts have read. The downloads end when this is dropped.
-pub struct Downloads(Arc<AtomicU64>);
+pub(crate) struct Downloads(Arc<AtomicU64>);
 
-pub fn address(customer: u8, host: u8) -> Ipv4Addr {
+pub(super) fn address(customer: u8, host: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, if host == 2 { 18 } else { 19 }, customer, host)
 }
 
 impl<'a> Customer<'a> {
-    pub fn connect(bed: &'a ClusterTopology, number: u8, case: &Case) -> Result<Self> {
+    pub(crate) fn connect(bed: &'a ClusterTopology, number: u8, case: &Case) -> Result<Self> {
         let namespace = Namespace::create(&format!("cpe{number}"))?;
         let device = namespace.enter(|| DeviceBuilder::new().name("ppp").mtu(MTU).build_sync())??;
         for host in 1..=3 {
@@ -49,7 +49,7 @@ impl<'a> Customer<'a> {
         Ok(Self { bed, number, lines: Lines::dial(bed, number, case, device)?, namespace })
     }
 
-    pub fn download(&self, hosts: &[u8], congestion_control: &str) -> Result<Downloads> {
+    pub(super) fn download(&self, hosts: &[u8], congestion_control: &str) -> Result<Downloads> {
         let read = Arc::<AtomicU64>::default();
         for host in hosts {
             let address = address(self.number, *host);
@@ -73,7 +73,7 @@ impl<'a> Customer<'a> {
     }
 
     /// Sends voice packets to the customer for this long. Returns the numbers of those that arrived, in their order.
-    pub fn call(&self, duration: Duration) -> Result<Vec<u32>> {
+    pub(super) fn call(&self, duration: Duration) -> Result<Vec<u32>> {
         let (sender, receiver) = (self.bed.bind(CORE)?, self.bind(2)?);
         receiver.set_nonblocking(true)?;
         let (start, mut arrived, mut buffer) = (Instant::now(), Vec::new(), [0; 4]);
@@ -88,7 +88,7 @@ impl<'a> Customer<'a> {
     }
 
     /// Requires that each line accepts uploads from the shared address and from the shared route.
-    pub fn check_uploads(&self) -> Result<()> {
+    pub(crate) fn check_uploads(&self) -> Result<()> {
         let receiver = self.bed.bind(CORE)?;
         receiver.set_read_timeout(Some(TIMEOUT))?;
         for (line, host) in [(1, 1), (1, 2), (0, 1), (0, 2)] {
@@ -109,7 +109,7 @@ impl<'a> Customer<'a> {
 
 impl Downloads {
     /// Returns the TCP payload in Mbit/s while `wait` runs, and its result.
-    pub fn goodput_during<T>(&self, wait: impl FnOnce() -> T) -> (f64, T) {
+    pub(crate) fn goodput_during<T>(&self, wait: impl FnOnce() -> T) -> (f64, T) {
         let (start, before) = (Instant::now(), self.0.load(Relaxed));
         let result = wait();
         ((self.0.load(Relaxed) - before) as f64 * 8e-6 / start.elapsed().as_secs_f64(), result)

@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_micros(500);
 
 /// What the test shares with the thread, which ends when this is dropped.
 #[derive(Default)]
-pub struct Lines {
+pub(crate) struct Lines {
     /// The line on which the CPE sends.
     pub uplink: AtomicUsize,
     /// A cut line loses all frames, but its tunnel stays up.
@@ -50,7 +50,7 @@ struct Line {
 }
 
 /// The user name that [`ScriptedLac`] gives to a customer's line.
-pub fn user(customer: u8, at: usize) -> u32 {
+pub(super) fn user(customer: u8, at: usize) -> u32 {
     u32::from(tunnel(customer, at)) << 8 | 1
 }
 
@@ -59,7 +59,12 @@ fn tunnel(customer: u8, at: usize) -> u16 {
 }
 
 impl Lines {
-    pub fn dial(bed: &ClusterTopology, customer: u8, case: &Case, device: SyncDevice) -> Result<Arc<Self>> {
+    pub(super) fn dial(
+        bed: &ClusterTopology,
+        customer: u8,
+        case: &Case,
+        device: SyncDevice,
+    ) -> Result<Arc<Self>> {
         let (shared, start, mut lines) = (Arc::<Self>::default(), Instant::now(), Vec::new());
         device.set_nonblocking(true)?;
         // The newest session is the first line.

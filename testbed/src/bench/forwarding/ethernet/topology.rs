@@ -42,7 +42,7 @@ const TIME: Duration = Duration::from_secs(1);
 /// The implementation that terminates the pseudowire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum PseudowireImplementation {
+pub(crate) enum PseudowireImplementation {
     Qemu,
     Fast,
     Slow,
@@ -51,12 +51,12 @@ pub enum PseudowireImplementation {
 
 /// One measurement, in frames per second.
 #[derive(Clone, Copy, Debug)]
-pub struct FrameRateMeasurement {
+pub(crate) struct FrameRateMeasurement {
     pub rate: f64,
     pub per_core: f64,
 }
 
-pub struct PseudowireTopology {
+pub(crate) struct PseudowireTopology {
     /// The first node is the peer.
     nodes: Vec<NodeUnderTest>,
     qemu: Option<ProcessGroup>,
@@ -68,11 +68,11 @@ pub struct PseudowireTopology {
 }
 
 impl PseudowireImplementation {
-    pub const ALL: [Self; 4] = [Self::Qemu, Self::Fast, Self::Slow, Self::Cluster];
+    pub(crate) const ALL: [Self; 4] = [Self::Qemu, Self::Fast, Self::Slow, Self::Cluster];
 }
 
 impl PseudowireTopology {
-    pub fn build(
+    pub(crate) fn build(
         program: &Path,
         server: PseudowireImplementation,
         cores: &CpuCoreAssignment,
@@ -125,7 +125,7 @@ impl PseudowireTopology {
     /// Measures a case, and repeats a failed measurement once. In a cluster, all looping frames are sometimes
     /// lost. The suspected but unproven cause is that the owner's lease (its time-limited right to use the
     /// trunk) expires.
-    pub fn measure(&self, case: EthernetBenchCase) -> Result<FrameRateMeasurement> {
+    pub(crate) fn measure(&self, case: EthernetBenchCase) -> Result<FrameRateMeasurement> {
         self.measure_once(case).or_else(|error| {
             eprintln!("repeating {case:?}: {error}");
             self.measure_once(case)

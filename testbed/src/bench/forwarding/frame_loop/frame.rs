@@ -12,8 +12,8 @@ use super::super::topology::{
 };
 
 /// Size of `struct session`. Its first `TEMPLATE_LEN` bytes are the frame template.
-pub const SESSION_ENTRY_LEN: usize = 120;
-pub const TEMPLATE_LEN: usize = 104;
+pub(crate) const SESSION_ENTRY_LEN: usize = 120;
+pub(crate) const TEMPLATE_LEN: usize = 104;
 /// Position of the UDP checksum in an IPv4 packet.
 const UDP_SUM: std::ops::Range<usize> = HEADERS - 2..HEADERS;
 /// Position of the PPP protocol field in a data message.
@@ -26,7 +26,7 @@ const PORT: u16 = SINK.port();
 
 /// A subscriber whose packets are looped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LoopSubscriber {
+pub(crate) struct LoopSubscriber {
     pub address: IpAddr,
     /// The subscriber's session. `None` for plain kernel routing without L2TP.
     pub ids: Option<CallIds>,
@@ -34,7 +34,7 @@ pub struct LoopSubscriber {
 
 /// The traffic in the loop.
 #[derive(Clone, Copy, Debug)]
-pub struct FrameLoopTraffic<'a> {
+pub(crate) struct FrameLoopTraffic<'a> {
     pub direction: Direction,
     /// Size of an inner packet.
     pub octets: u16,
@@ -44,12 +44,12 @@ pub struct FrameLoopTraffic<'a> {
 
 impl FrameLoopTraffic<'_> {
     /// Whether the frames have L2TP headers when they reach the server.
-    pub fn is_tunnelled(&self) -> bool {
+    pub(crate) fn is_tunnelled(&self) -> bool {
         self.direction == Direction::Up && self.members.iter().any(|member| member.ids.is_some())
     }
 
     /// Builds the entries of the XDP program's `sessions` map.
-    pub fn sessions(&self, bed: &BenchTopology) -> Result<Vec<[u8; SESSION_ENTRY_LEN]>> {
+    pub(crate) fn sessions(&self, bed: &BenchTopology) -> Result<Vec<[u8; SESSION_ENTRY_LEN]>> {
         let (near, far) = match self.direction {
             Direction::Up => ("access", &bed.lac),
             Direction::Down => ("core", &bed.core),
@@ -62,7 +62,7 @@ impl FrameLoopTraffic<'_> {
     }
 
     /// Like [`Self::sessions`], with the given destination and source MAC addresses.
-    pub fn sessions_with_macs(&self, ethernet: &[u8]) -> Vec<[u8; SESSION_ENTRY_LEN]> {
+    pub(crate) fn sessions_with_macs(&self, ethernet: &[u8]) -> Vec<[u8; SESSION_ENTRY_LEN]> {
         let members = self.members.iter().zip(0..);
         members.map(|(member, number)| self.session(ethernet, member, number)).collect()
     }
@@ -132,11 +132,11 @@ fn lac_side(ids: &CallIds) -> ([u8; 4], [u8; 4], [u8; 2]) {
 }
 
 #[cfg(test)]
-pub mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// Returns a subscriber with a session on the second LAC.
-    pub fn member(number: u8) -> LoopSubscriber {
+    pub(crate) fn member(number: u8) -> LoopSubscriber {
         LoopSubscriber {
             address: IpAddr::from([100, 64, 0, number]),
             ids: Some(CallIds {

@@ -16,14 +16,14 @@ use super::super::topology::BenchTopology;
 
 /// IDs of the kernel threads that work for the server (`near`) and for its peers (`far`).
 #[derive(Debug)]
-pub struct NapiThreads {
+pub(crate) struct NapiThreads {
     near: Vec<u32>,
     far: Vec<u32>,
 }
 
 impl NapiThreads {
     /// Gives each interface of the topology a pinned NAPI thread.
-    pub fn pin(bed: &BenchTopology, cores: &CpuCoreAssignment) -> Result<Self> {
+    pub(crate) fn pin(bed: &BenchTopology, cores: &CpuCoreAssignment) -> Result<Self> {
         // A veth uses NAPI only if GRO is on.
         bed.set_peer_gro(true)?;
         let near = [(&bed.server, "access"), (&bed.server, "core")];
@@ -31,7 +31,7 @@ impl NapiThreads {
     }
 
     /// Like [`Self::pin`], for any interfaces that have GRO on.
-    pub fn of(
+    pub(crate) fn of(
         near: &[(&Namespace, &str)],
         far: &[(&Namespace, &str)],
         cores: &CpuCoreAssignment,
@@ -49,7 +49,7 @@ impl NapiThreads {
     }
 
     /// Lets the receiving threads preempt processes, as the interrupts of a NIC do. Otherwise their rings overflow.
-    pub fn preempt_processes(&self) -> Result<()> {
+    pub(crate) fn preempt_processes(&self) -> Result<()> {
         let receiving = kernel_threads(|name| name.starts_with("napi/"));
         let all = self.near.iter().chain(&self.far);
         all.filter(|thread| receiving.contains(thread)).try_for_each(|thread| {
@@ -59,7 +59,7 @@ impl NapiThreads {
 
     /// Returns the cumulative CPU time of the server side, including the processes in `server`, and of the
     /// peer side.
-    pub fn cpu_times(&self, server: impl IntoIterator<Item = u32>) -> Result<[Duration; 2]> {
+    pub(crate) fn cpu_times(&self, server: impl IntoIterator<Item = u32>) -> Result<[Duration; 2]> {
         let sum =
             |ids: &mut dyn Iterator<Item = u32>| ids.map(cpu::process_cpu_time).sum::<Result<Duration>>();
         Ok([sum(&mut self.near.iter().copied().chain(server))?, sum(&mut self.far.iter().copied())?])

@@ -23,14 +23,14 @@ const SESSIONS_MAX: usize = 4096;
 const INTERFACE: &str = "eth0";
 
 /// The loaded XDP program. The loop stops at its time limit or when this is dropped.
-pub struct XdpLoopProgram {
+pub(crate) struct XdpLoopProgram {
     program: Ebpf,
     states: Array<MapData, [u64; 5]>,
 }
 
 /// The XDP program's counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct XdpLoopCounters {
+pub(crate) struct XdpLoopCounters {
     /// Completed passes. `misrouted` counts frames with the wrong session or address.
     pub passes: u64,
     pub misrouted: u64,
@@ -40,7 +40,7 @@ pub struct XdpLoopCounters {
 
 impl XdpLoopProgram {
     /// Loads the program into the kernel. It runs for `limit` after its first frame.
-    pub fn load(
+    pub(super) fn load(
         load: &FrameLoopTraffic<'_>,
         sessions: &[[u8; SESSION_ENTRY_LEN]],
         limit: Duration,
@@ -70,7 +70,7 @@ impl XdpLoopProgram {
     }
 
     /// Attaches the program: frames that arrive in `from` are sent out again from `to`.
-    pub fn attach(&mut self, [from, to]: [&Namespace; 2]) -> Result<()> {
+    pub(crate) fn attach(&mut self, [from, to]: [&Namespace; 2]) -> Result<()> {
         let out = self.program.map_mut("out").expect("the BPF object has this map");
         let mut out = DevMap::try_from(out).map_err(bpf_error)?;
         // An interface index is valid only in its namespace.
@@ -86,7 +86,7 @@ impl XdpLoopProgram {
         program.try_into().map_err(bpf_error)
     }
 
-    pub fn state(&self) -> Result<XdpLoopCounters> {
+    pub(super) fn state(&self) -> Result<XdpLoopCounters> {
         let [_, passes, misrouted, left, _] = self.states.get(&0, 0).map_err(bpf_error)?;
         Ok(XdpLoopCounters { passes, misrouted, left })
     }
@@ -105,7 +105,7 @@ fn bpf_error(error: impl std::error::Error) -> Error {
 /// Whether a BPF object in `testbed/bpf` was compiled from this source, according to the MD5 digest embedded
 /// in it.
 #[cfg(test)]
-pub fn is_compiled_from(object: &[u8], source: &str) -> bool {
+pub(crate) fn is_compiled_from(object: &[u8], source: &str) -> bool {
     use md5::{Digest, Md5};
 
     let digest = Md5::digest([include_str!("../../../../bpf/load.h"), source].concat());

@@ -44,7 +44,7 @@ const POLLING: &str =
 
 /// Configures the LAC and core interfaces, and adds the loop's veth pair with a NAPI thread on the load's
 /// cores.
-pub fn prepare(bed: &BenchTopology, cores: &CpuCoreAssignment) -> Result<()> {
+pub(super) fn prepare(bed: &BenchTopology, cores: &CpuCoreAssignment) -> Result<()> {
     for end in [&bed.lac, &bed.core] {
         run(end.command("sh").args(["-c", POLLING]))?;
     }
@@ -54,7 +54,7 @@ pub fn prepare(bed: &BenchTopology, cores: &CpuCoreAssignment) -> Result<()> {
 }
 
 /// Adds the veth pair on which the generator's program runs.
-pub fn add_loop(bed: &BenchTopology) -> Result<()> {
+pub(crate) fn add_loop(bed: &BenchTopology) -> Result<()> {
     for command in [
         format!("link add {LOOP_OUT} type veth peer name {LOOP_IN}"),
         format!("addr add 192.0.2.1/30 dev {LOOP_OUT}"),
@@ -69,14 +69,14 @@ pub fn add_loop(bed: &BenchTopology) -> Result<()> {
 
 /// The counters of one stream.
 #[derive(Clone, Copy, Debug)]
-pub struct StreamCounters {
+pub(crate) struct StreamCounters {
     pub sent: f64,
     pub received: f64,
     pub received_bytes: f64,
 }
 
 /// The programs stay attached until this is dropped.
-pub struct Generator {
+pub(crate) struct Generator {
     _programs: Ebpf,
     streams: Array<MapData, [u64; 8]>,
     schedule: Array<MapData, [u64; 2]>,
@@ -85,13 +85,13 @@ pub struct Generator {
 }
 
 impl Generator {
-    pub fn attach(bed: &BenchTopology, traffic: &StreamFrames) -> Result<Self> {
+    pub(crate) fn attach(bed: &BenchTopology, traffic: &StreamFrames) -> Result<Self> {
         Self::load(bed, traffic, &[(&bed.lac, INTERFACE), (&bed.core, INTERFACE)], true)
     }
 
     /// `ends` count and drop the load. A generator that does not loop needs no core of its own, but sends only during
     /// [`Self::pace`].
-    pub fn load(
+    pub(super) fn load(
         bed: &BenchTopology,
         traffic: &StreamFrames,
         ends: &[(&Namespace, &str)],
@@ -132,7 +132,7 @@ impl Generator {
     }
 
     /// Starts to send for `time`. The rates are packets per second, of the mixed traffic and of all downloads together.
-    pub fn start(
+    pub(super) fn start(
         &mut self,
         mixed_rate: f64,
         downloads: u32,
@@ -153,7 +153,7 @@ impl Generator {
     }
 
     /// Gives the program new frames for each group during `time`. `rate` is at most 75,000 packets per second.
-    pub fn pace(&self, rate: f64, time: Duration) -> Result<()> {
+    pub(crate) fn pace(&self, rate: f64, time: Duration) -> Result<()> {
         let (start, group) = (Instant::now(), Duration::from_nanos(GROUP_NS_MAX as u64));
         let frames = vec![0; ((rate * group.as_secs_f64()) as usize + 2) * CIRCLING_BYTES];
         for number in 1..=time.div_duration_f64(group) as u32 {
@@ -164,7 +164,7 @@ impl Generator {
     }
 
     /// Returns the counters of the mixed traffic and of the downloads.
-    pub fn counters(&self) -> Result<[StreamCounters; 2]> {
+    pub(super) fn counters(&self) -> Result<[StreamCounters; 2]> {
         let of = |[.., sent, received, received_bytes]: [u64; 8]| StreamCounters {
             sent: sent as f64,
             received: received as f64,

@@ -22,12 +22,12 @@ const PVPANIC_PORT: u64 = 0x505;
 const TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Sets a mark. Must be called only inside the machine.
-pub fn mark() -> Result<()> {
+pub(super) fn mark() -> Result<()> {
     Ok(File::options().write(true).open("/dev/port")?.write_all_at(&[1], PVPANIC_PORT)?)
 }
 
 /// Runs a machine with virtual time until it ends. Returns its output, and the instructions between each pair of marks.
-pub fn run(mut qemu: Command, dir: &Path) -> Result<(String, Vec<u64>)> {
+pub(super) fn run(mut qemu: Command, dir: &Path) -> Result<(String, Vec<u64>)> {
     let (socket, output) = (dir.join("qmp"), dir.join("output"));
     qemu.args([
         "-device",

@@ -74,7 +74,7 @@ struct Sample {
 
 /// One sample for each of [`CASES`].
 #[derive(Debug, Serialize)]
-pub struct KernelComparison {
+pub(crate) struct KernelComparison {
     unit: &'static str,
     samples: Vec<Sample>,
 }
@@ -101,7 +101,7 @@ impl fmt::Display for KernelComparison {
 }
 
 /// Runs this same command in an emulated machine, and then on the host if its kernel has `l2tp_ppp`.
-pub fn kernel_l2tp(program: &Path) -> Result<Vec<KernelComparison>> {
+pub(crate) fn kernel_l2tp(program: &Path) -> Result<Vec<KernelComparison>> {
     if std::env::var_os(IN_MACHINE).is_some() {
         println!("{}", serde_json::to_string(&measure_all(program, true)?)?);
         return Ok(Vec::new());

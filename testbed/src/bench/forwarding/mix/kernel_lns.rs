@@ -11,7 +11,7 @@ use super::super::topology::{BenchTopology, FIRST_SUBSCRIBER, SERVER};
 use super::Result;
 
 /// Each after those that it needs.
-pub const MODULES: &[&str] = &[
+pub(crate) const MODULES: &[&str] = &[
     "drivers/net/slip/slhc",
     "drivers/net/ppp/ppp_generic",
     "drivers/net/ppp/pppox",
@@ -28,23 +28,23 @@ pub const MODULES: &[&str] = &[
 ];
 
 /// The `tc` commands for the limits of [`super::POLICY`]. Uploads are policed in both cases, which is the cheaper way.
-pub const POLICED: &str = "qdisc add dev PPP clsact
+pub(crate) const POLICED: &str = "qdisc add dev PPP clsact
     filter add dev PPP ingress matchall action police rate 20mbit burst 62500 drop
     filter add dev PPP egress matchall action police rate 50mbit burst 62500 drop\n";
-pub const SHAPED: &str = "qdisc add dev PPP clsact
+pub(crate) const SHAPED: &str = "qdisc add dev PPP clsact
     filter add dev PPP ingress matchall action police rate 20mbit burst 62500 drop
     qdisc replace dev PPP root handle 1: htb default 1
     class add dev PPP parent 1: classid 1:1 htb rate 50mbit burst 62500 cburst 62500 quantum 1500
     qdisc add dev PPP parent 1:1 fq_codel\n";
 
 /// Dropping it kills xl2tpd and its pppds.
-pub struct KernelLns {
+pub(crate) struct KernelLns {
     _xl2tpd: ProcessGroup,
     dir: TempDir,
 }
 
 impl KernelLns {
-    pub fn start(bed: &BenchTopology) -> Result<Self> {
+    pub(super) fn start(bed: &BenchTopology) -> Result<Self> {
         let dir = cleanup::temporary_dir("kernel-lns")?;
         let options = dir.path().join("options");
         fs::write(
@@ -65,7 +65,7 @@ impl KernelLns {
     }
 
     /// Runs the `tc` commands for each session. Fails if xl2tpd has fallen back to forwarding in user space.
-    pub fn set_limits(&self, bed: &BenchTopology, sessions: u32, commands: &str) -> Result<()> {
+    pub(crate) fn set_limits(&self, bed: &BenchTopology, sessions: u32, commands: &str) -> Result<()> {
         let in_kernel = run(bed.server.command("cat").arg("/proc/net/pppol2tp"))?;
         let names = Vec::from_iter(
             in_kernel
@@ -86,7 +86,7 @@ impl KernelLns {
     }
 
     /// The start of xl2tpd's log.
-    pub fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         fs::read_to_string(self.dir.path().join("log"))
             .unwrap_or_default()
             .split_inclusive('\n')

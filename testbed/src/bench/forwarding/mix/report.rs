@@ -38,7 +38,7 @@ pub(super) struct TrafficMixMeasurement {
 
 /// Results of [`super::isp_mix`], in round order.
 #[derive(Debug, Default, Serialize)]
-pub struct TrafficMixResult {
+pub(crate) struct TrafficMixResult {
     measurements: Vec<TrafficMixMeasurement>,
 }
 

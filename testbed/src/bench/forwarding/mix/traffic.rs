@@ -10,27 +10,27 @@ use super::Result;
 const MIXED: [(Direction, u16); 8] =
     [(Down, 1_400), (Up, 64), (Down, 576), (Down, 1_400), (Up, 576), (Down, 64), (Down, 1_400), (Up, 64)];
 /// The size of a download's IP packets.
-pub const DOWNLOAD_BYTES: u16 = 1_400;
+pub(crate) const DOWNLOAD_BYTES: u16 = 1_400;
 /// Mixed packets for each packet of a download, so that the downloads have a third of the bytes.
-pub const MIXED_PER_DOWNLOAD: f64 = 4.0;
+pub(crate) const MIXED_PER_DOWNLOAD: f64 = 4.0;
 /// Maximum number of downloads. Must match `mix.bpf.c`.
-pub const DOWNLOADS_MAX: u32 = 256;
+pub(crate) const DOWNLOADS_MAX: u32 = 256;
 const ETHERNET_HEADER: u16 = 14;
 /// The IPv6 header is this much longer than that of IPv4.
 const IPV6_EXTRA: u32 = 20;
 
 /// `struct frame` of `mix.bpf.c`.
-pub type Frame = [u8; TEMPLATE_LEN + 8];
+pub(super) type Frame = [u8; TEMPLATE_LEN + 8];
 
 /// The frames of both streams, in the order in which they are sent.
-pub struct StreamFrames {
+pub(crate) struct StreamFrames {
     pub mixed: Vec<Frame>,
     /// One for each download.
     pub downloads: Vec<Frame>,
 }
 
 impl StreamFrames {
-    pub fn of(bed: &BenchTopology, members: &[LoopSubscriber]) -> Result<Self> {
+    pub(super) fn of(bed: &BenchTopology, members: &[LoopSubscriber]) -> Result<Self> {
         let kinds = MIXED.map(|(direction, bytes)| frames(bed, members, direction, bytes));
         let kinds = kinds.into_iter().collect::<Result<Vec<_>>>()?;
         // Consecutive packets differ in both subscriber and kind.
@@ -48,7 +48,7 @@ impl StreamFrames {
     }
 
     /// Moves the first downloads into the mixed stream. They then keep their rate, whatever the server forwards.
-    pub fn without_windows(self, downloads: usize) -> Self {
+    pub(crate) fn without_windows(self, downloads: usize) -> Self {
         let groups =
             self.mixed.chunks(MIXED_PER_DOWNLOAD as usize).zip(self.downloads[..downloads].iter().cycle());
         let mixed = groups.flat_map(|(others, download)| others.iter().chain([download])).copied().collect();

@@ -25,30 +25,30 @@ const ROUND_TRIP: Duration = Duration::from_millis(20);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The last byte of the addresses of a subscriber's host. The core reaches host N through member N.
-pub type Host = u8;
+pub(crate) type Host = u8;
 /// The hosts of the measured subscriber.
-pub const HOSTS: [Host; 3] = [1, 2, 3];
+pub(crate) const HOSTS: [Host; 3] = [1, 2, 3];
 /// The host of the second subscriber, which the core reaches through member 1.
-pub const NEIGHBOUR: Host = 9;
+pub(crate) const NEIGHBOUR: Host = 9;
 /// The `[[user]]` keys that route the hosts to the two subscribers.
-pub const NETWORKS: [&str; 2] =
+pub(crate) const NETWORKS: [&str; 2] =
     ["routes = ['198.18.0.0/29']\nlink_prefix = '2001:db8:100::/64'\n", "routes = ['198.18.0.8/29']\n"];
 
 /// The time, destination and size of each IP packet.
 type Arrivals = Mutex<Vec<(Instant, Host, usize)>>;
 
 /// The hosts of both subscribers. Dropping this ends their thread.
-pub struct Subscribers {
+pub(crate) struct Subscribers {
     arrivals: Arc<Arrivals>,
     listener: TcpListener,
     _namespace: Namespace,
 }
 
 /// A download, which runs until it is dropped.
-pub struct Download([Arc<TcpStream>; 2]);
+pub(crate) struct Download([Arc<TcpStream>; 2]);
 
 impl Subscribers {
-    pub fn connect(bed: &ClusterTopology) -> Result<Self> {
+    pub(crate) fn connect(bed: &ClusterTopology) -> Result<Self> {
         let (mut lac, namespace) = (Lac::dial_with_ipv6(bed)?, Namespace::create("cpe")?);
         let device = namespace.enter(|| DeviceBuilder::new().name("ppp").mtu(MTU).build_sync())??;
         bed.outside.ip("addr add 2001:db8:c::2/128 dev lo")?;
@@ -76,7 +76,7 @@ impl Subscribers {
     }
 
     /// Starts a download to each of `hosts` at the same time, alternately with IPv4 and IPv6.
-    pub fn download(&self, bed: &ClusterTopology, hosts: &[Host]) -> Result<Vec<Download>> {
+    pub(super) fn download(&self, bed: &ClusterTopology, hosts: &[Host]) -> Result<Vec<Download>> {
         let mut downloads = Vec::new();
         for (at, host) in hosts.iter().enumerate() {
             let to = SocketAddr::new(addresses(*host)[at % 2], self.listener.local_addr()?.port());
@@ -96,7 +96,7 @@ impl Subscribers {
     }
 
     /// The rate of the IP packets to these hosts, in Mbit/s. Waits for the end of the period.
-    pub fn rate(&self, hosts: &[Host], period: Range<Instant>) -> f64 {
+    pub(crate) fn rate(&self, hosts: &[Host], period: Range<Instant>) -> f64 {
         thread::sleep(period.end.saturating_duration_since(Instant::now()));
         let arrivals = self.arrivals.lock().expect("the lock is not poisoned");
         let [first, end] =

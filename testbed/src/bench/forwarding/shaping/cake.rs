@@ -14,7 +14,7 @@ use super::Result;
 
 /// Shapes both directions to `rate` Mbit/s until the guest is dropped. The topology cannot be reused
 /// afterwards.
-pub fn start(bed: &BenchTopology, rate: u32, dir: &Path) -> Result<Guest> {
+pub(super) fn start(bed: &BenchTopology, rate: u32, dir: &Path) -> Result<Guest> {
     for tap in 0..2 {
         bed.server.ip(&format!("tuntap add tap{tap} mode tap"))?;
         bed.server.ip(&format!("addr add 10.73.{tap}.1/24 dev tap{tap}"))?;

@@ -18,7 +18,7 @@ use super::super::packet::{ENCAPSULATION, inner_packet};
 use super::super::topology::SERVER;
 
 /// Half of the round-trip time.
-pub const DELAY: Duration = Duration::from_millis(10);
+pub(crate) const DELAY: Duration = Duration::from_millis(10);
 /// The length of the DSLAM's queue.
 const FIFO: Duration = Duration::from_millis(200);
 /// How often an idle line checks the stop flag.
@@ -27,7 +27,7 @@ const STOP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const BATCH: usize = 64;
 
 /// An emulated subscriber line. `device` and `socket` must be non-blocking.
-pub struct EmulatedSubscriberLine<'a> {
+pub(crate) struct EmulatedSubscriberLine<'a> {
     pub device: &'a SyncDevice,
     pub socket: &'a UdpSocket,
     pub header: [u8; ENCAPSULATION],
@@ -38,7 +38,7 @@ pub struct EmulatedSubscriberLine<'a> {
 type DelayQueue = VecDeque<(Instant, Vec<u8>)>;
 
 impl EmulatedSubscriberLine<'_> {
-    pub fn run(&self, stop: &AtomicBool) -> io::Result<()> {
+    pub(super) fn run(&self, stop: &AtomicBool) -> io::Result<()> {
         let (mut up, mut down, mut buffer) = (DelayQueue::new(), DelayQueue::new(), [0; 2_048]);
         let mut busy_until = Instant::now();
         while !stop.load(Relaxed) {

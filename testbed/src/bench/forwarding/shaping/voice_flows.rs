@@ -20,20 +20,20 @@ const HEADERS: usize = 28;
 const REPLY_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Total rate of the flows, in bit/s.
-pub const RATE: f64 = ((KINDS[0].0 + KINDS[1].0) * FLOWS / 2 * 8) as f64 / INTERVAL.as_secs_f64();
+pub(crate) const RATE: f64 = ((KINDS[0].0 + KINDS[1].0) * FLOWS / 2 * 8) as f64 / INTERVAL.as_secs_f64();
 
 /// The sockets of all flows: first the subscriber's ends, then those in the core.
-pub struct VoiceFlows(Vec<UdpSocket>);
+pub(crate) struct VoiceFlows(Vec<UdpSocket>);
 
 /// Round-trip times and loss of all flows together.
-pub struct RoundTripStats {
+pub(crate) struct RoundTripStats {
     sent: u32,
     /// Sorted.
     round_trips: Vec<Duration>,
 }
 
 impl VoiceFlows {
-    pub fn open(bed: &BenchTopology, subscriber: Ipv4Addr) -> Result<Self> {
+    pub(super) fn open(bed: &BenchTopology, subscriber: Ipv4Addr) -> Result<Self> {
         let bind = |address| {
             let one = |number: usize| {
                 let socket = UdpSocket::bind(SocketAddrV4::new(address, 0))?;
@@ -51,7 +51,7 @@ impl VoiceFlows {
         Ok(Self(near.into_iter().chain(far).collect()))
     }
 
-    pub fn measure(&self, time: Duration) -> io::Result<RoundTripStats> {
+    pub(crate) fn measure(&self, time: Duration) -> io::Result<RoundTripStats> {
         let (start, gap) = (Instant::now(), INTERVAL / FLOWS as u32);
         let (sent, mut round_trips) = (time.div_duration_f64(gap) as u32, Vec::new());
         for number in 0..sent {
@@ -89,12 +89,12 @@ impl VoiceFlows {
 }
 
 impl RoundTripStats {
-    pub fn loss_percent(&self) -> f64 {
+    pub(crate) fn loss_percent(&self) -> f64 {
         100.0 * (1.0 - self.round_trips.len() as f64 / f64::from(self.sent))
     }
 
     /// In milliseconds. Infinite without any reply.
-    pub fn percentile(&self, percent: usize) -> f64 {
+    pub(crate) fn percentile(&self, percent: usize) -> f64 {
         let time = self.round_trips.get(self.round_trips.len() * percent / 100);
         time.map_or(f64::INFINITY, |time| time.as_secs_f64() * 1e3)
     }

@@ -26,14 +26,14 @@ const HAS_NUMBER: u32 = 0x4000_0000;
 const NUMBERS: u32 = 1 << 24;
 
 /// Where frames enter and leave a pseudowire.
-pub enum PseudowireEndpoint {
+pub(crate) enum PseudowireEndpoint {
     Port(VlanPort),
     /// The peer of a static pseudowire, with the last sequence numbers that it has sent and received.
     Peer(UdpSocket, u32, Option<u32>),
 }
 
 /// The traffic thread. It runs until [`Self::stop`].
-pub struct TrafficThread {
+pub(crate) struct TrafficThread {
     state: Arc<Mutex<TrafficState>>,
     thread: JoinHandle<()>,
 }
@@ -51,7 +51,7 @@ struct TrafficState {
 }
 
 impl PseudowireEndpoint {
-    pub fn static_peer(socket: UdpSocket) -> Self {
+    pub(crate) fn static_peer(socket: UdpSocket) -> Self {
         Self::Peer(socket, 0, None)
     }
 
@@ -85,7 +85,7 @@ impl PseudowireEndpoint {
 
 impl TrafficThread {
     /// Starts the traffic. Each entry of `wires` has a pseudowire's end at the switch, then its remote end.
-    pub fn start(mut wires: [[PseudowireEndpoint; 2]; 2]) -> Self {
+    pub(super) fn start(mut wires: [[PseudowireEndpoint; 2]; 2]) -> Self {
         let state = Arc::<Mutex<TrafficState>>::default();
         let shared = state.clone();
         let thread = std::thread::spawn(move || {
@@ -97,25 +97,25 @@ impl TrafficThread {
     }
 
     /// Waits until a frame from each `FAR_SILENT` host has arrived, then stops those hosts from sending.
-    pub fn silence_far_hosts(&self) -> Result<()> {
+    pub(crate) fn silence_far_hosts(&self) -> Result<()> {
         self.wait_for(&[FAR_SILENT], 0)?;
         lock(&self.state).is_silent = true;
         Ok(())
     }
 
     /// Waits until a newly sent frame of each kind arrives.
-    pub fn wait_for_all(&self) -> Result<()> {
+    pub(crate) fn wait_for_all(&self) -> Result<()> {
         let number = lock(&self.state).number;
         self.wait_for(&[LAN_TALKER, FAR_TALKER, LAN_CALLER], number)
     }
 
     /// The longest time without a frame at a silent host, since the last call.
-    pub fn take_longest_gap(&self) -> Duration {
+    pub(crate) fn take_longest_gap(&self) -> Duration {
         std::mem::take(&mut lock(&self.state).longest_gap)
     }
 
     /// Stops the traffic and returns the violations.
-    pub fn stop(self) -> BTreeSet<String> {
+    pub(crate) fn stop(self) -> BTreeSet<String> {
         lock(&self.state).is_stopped = true;
         self.thread.join().expect("the traffic's thread does not panic");
         std::mem::take(&mut lock(&self.state).faults)

@@ -42,7 +42,7 @@ enum CoaEffect {
 }
 
 /// Sends requests to every node for sessions that other nodes own, first without and then with kills.
-pub fn coa_and_disconnect(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn coa_and_disconnect(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.simulator.request(&Command::Mark)?;
     // Dial extra sessions, because the permanent ones must not be disconnected.
     fixture.simulator.dial(TARGET_SESSIONS, None)?;

@@ -30,7 +30,7 @@ const REJOIN_TIME: Duration = Duration::from_secs(12);
 const IDLE_TIMEOUT_S: u32 = 8;
 
 /// A node loses its disk after the first Interim-Updates, and a node with a new ID takes its place.
-pub fn new_id(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn new_id(fixture: &mut ChaosFixture) -> Result<()> {
     let [victim, ..] = begin(fixture)?;
     wait_until(fixture, "Interim-Updates for half of the sessions", |fixture| {
         let records = open_session_records(fixture)?;
@@ -44,7 +44,7 @@ pub fn new_id(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Each node in turn loses its disk and rejoins under its old ID, so that no original file is left.
-pub fn automatic(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn automatic(fixture: &mut ChaosFixture) -> Result<()> {
     let nodes = begin(fixture)?;
     restart_all_with(fixture, "[cluster]\n", AUTOMATIC)?;
     for victim in nodes {
@@ -59,7 +59,7 @@ pub fn automatic(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// A node shuts down cleanly, so no loss is tolerated, and restarts with truncated counter files.
-pub fn truncated(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn truncated(fixture: &mut ChaosFixture) -> Result<()> {
     let [victim, ..] = begin(fixture)?;
     sleep(TRAFFIC_DURATION / 3);
     fixture.bed.node(victim)?.terminate()?;
@@ -70,7 +70,7 @@ pub fn truncated(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// A node dies just before another one returns, which then sends Stops.
-pub fn absent(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn absent(fixture: &mut ChaosFixture) -> Result<()> {
     let [victim, absent, _] = begin(fixture)?;
     fixture.bed.node(absent)?.terminate()?;
     sleep(TRAFFIC_DURATION);
@@ -81,18 +81,18 @@ pub fn absent(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// The only node that forwards has a full disk, and is then killed.
-pub fn full_disk(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn full_disk(fixture: &mut ChaosFixture) -> Result<()> {
     killed_with(fixture, ProcessFault::FullDisk)
 }
 
 /// Like [`full_disk`] with a stalled disk, which also stops the node's session table.
-pub fn stalled_disk(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn stalled_disk(fixture: &mut ChaosFixture) -> Result<()> {
     killed_with(fixture, ProcessFault::StalledDisk)
 }
 
 /// The only forwarding node is partitioned from the owners, and busy sessions must not time out. Afterwards,
 /// idle sessions must time out although that node is dead.
-pub fn idle(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn idle(fixture: &mut ChaosFixture) -> Result<()> {
     let [victim, ..] = begin(fixture)?;
     forward_only_through(fixture, victim, |bed| {
         bed.mesh.drop_from(victim);
@@ -116,7 +116,7 @@ pub fn idle(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Two nodes are upgraded, one of them with damaged counter files, and are rolled back. Half of the sessions
 /// end before the rollback, the rest after it.
-pub fn mixed(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn mixed(fixture: &mut ChaosFixture) -> Result<()> {
     let ([previous, new], [first, second, _]) = (fixture.bed.programs()?, begin(fixture)?);
     let switch = |fixture: &mut ChaosFixture, id, program: &Path, is_damaged| {
         sleep(TRAFFIC_DURATION / 3);

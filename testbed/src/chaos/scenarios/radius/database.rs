@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const LEASE_RELEASE_DELAY: Duration = Duration::from_secs(2);
 
 /// Kills each node in turn. After each kill, all subscribers hang up and log in again.
-pub fn failovers(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn failovers(fixture: &mut ChaosFixture) -> Result<()> {
     assert!(LAC > FIRST_LAC);
     let mut lines = subscribers(fixture, LAC, SUBSCRIBERS.into(), USER)?;
     expect_all_log_in(fixture, &mut lines, "at first")?;

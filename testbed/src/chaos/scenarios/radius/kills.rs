@@ -18,7 +18,7 @@ const COLLECT_TIME: Duration = Duration::from_millis(500);
 const MAX_KILL_DELAY: Duration = Duration::from_millis(10);
 
 /// Kills the owner at each stage of an exchange, and checks the accounting records each time.
-pub fn kills(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn kills(fixture: &mut ChaosFixture) -> Result<()> {
     kill_before_reply(fixture, ReplyKind::Access, "between Access-Request and Accept")?;
     kill_after_accept(fixture)?;
     kill_after_authentication(fixture)?;

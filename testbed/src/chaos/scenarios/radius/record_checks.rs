@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-pub use holdfast_lab::freeradius::AccountingRecord;
+pub(crate) use holdfast_lab::freeradius::AccountingRecord;
 
 /// Attributes that may differ between retransmissions of a record: the time and the sender.
 const PER_COPY_ATTRIBUTES: [&str; 5] =
@@ -21,10 +21,10 @@ const COUNTERS: [(&str, &str); 5] = [
 ];
 
 /// The address of each online subscriber by user name, according to the simulator.
-pub type OnlineUsers = BTreeMap<String, String>;
+pub(crate) type OnlineUsers = BTreeMap<String, String>;
 
 /// Returns the IDs of the sessions that have no Stop.
-pub fn open(records: &[AccountingRecord]) -> Vec<&str> {
+pub(super) fn open(records: &[AccountingRecord]) -> Vec<&str> {
     let sessions = by_session(records);
     let open =
         sessions.into_iter().filter(|(_, history)| !history.iter().any(|record| has_status(record, "Stop")));
@@ -33,7 +33,7 @@ pub fn open(records: &[AccountingRecord]) -> Vec<&str> {
 
 /// Lists missing records: each online user needs exactly one open session with the right address, and each
 /// ended session needs a Stop.
-pub fn missing(records: &[AccountingRecord], online: &OnlineUsers) -> Vec<String> {
+pub(super) fn missing(records: &[AccountingRecord], online: &OnlineUsers) -> Vec<String> {
     let sessions = by_session(records);
     let open = open(records);
     let mut users: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -59,7 +59,7 @@ pub fn missing(records: &[AccountingRecord], online: &OnlineUsers) -> Vec<String
 }
 
 /// Lists all inconsistencies within sessions, and overlapping sessions with the same user or address.
-pub fn inconsistencies(records: &[AccountingRecord]) -> Vec<String> {
+pub(crate) fn inconsistencies(records: &[AccountingRecord]) -> Vec<String> {
     let sessions = by_session(records);
     let mut faults: Vec<String> = sessions
         .iter()
@@ -86,7 +86,7 @@ pub fn inconsistencies(records: &[AccountingRecord]) -> Vec<String> {
 }
 
 /// The time of a session's Start, plus the session time in its Stop.
-pub fn billed_end(records: &[AccountingRecord], id: &str) -> Option<u64> {
+pub(crate) fn billed_end(records: &[AccountingRecord], id: &str) -> Option<u64> {
     SessionSpan::of(id, by_session(records).get(id)?)?.end.checked_add(1)
 }
 

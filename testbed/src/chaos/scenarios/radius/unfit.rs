@@ -33,7 +33,7 @@ const UNCHANGED: ConfigEdit<'_> = ["", ""];
 const REMOVED: &str = "# removed\n";
 
 /// One node gets no replies: first for accounting only, and then none at all.
-pub fn unreachable(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn unreachable(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.busiest()?;
     for ports in [BlockedPorts::Accounting, BlockedPorts::Both] {
         let (before, start) = (shares(fixture)?, Instant::now());
@@ -58,7 +58,7 @@ pub fn unreachable(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// The server answers no node. Then it answers Status-Server but no login, like a proxy whose target is dead.
-pub fn down_for_all(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn down_for_all(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.simulator.request(&FEW_HELLOS)?;
     let unfit = |fixture: &ChaosFixture| fixture.bed.sum_counters(|name| name == "unfit_total");
     let (before, unfit_before) = (shares(fixture)?, unfit(fixture)?);
@@ -86,7 +86,7 @@ pub fn down_for_all(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// A member starts without `[[radius]]`.
-pub fn without_servers(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn without_servers(fixture: &mut ChaosFixture) -> Result<()> {
     let (victim, servers) = (fixture.busiest()?, servers());
     place_calls(fixture)?;
     restart_with(fixture, victim, [&servers, REMOVED])?;
@@ -100,14 +100,14 @@ pub fn without_servers(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// Sessions begin to use a filter that one member lacks, and that member then starts without it.
-pub fn without_filter(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn without_filter(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.busiest()?;
     lose_filter(fixture, victim, |fixture| until_all_report(fixture, "filter_missing", &[victim]))
 }
 
 /// The first upgraded member lacks a filter, and then `[[radius]]`. The others, including the leader, run
 /// release 0.2.0.
-pub fn among_older_release(fixture: &mut ChaosFixture) -> Result<()> {
+pub(crate) fn among_older_release(fixture: &mut ChaosFixture) -> Result<()> {
     let leader = fixture.leader()?;
     let ([previous, new], victim, servers) =
         (fixture.bed.programs()?, fixture.busiest_among(|node| node != leader)?, servers());

@@ -56,7 +56,7 @@ const SECTIONS: &str = "\n[ipsec]\ninterfaces = ['r1']\n\n[[policy]]\nname = 'sh
                         [[user]]\nname = 'shaped'\npassword = 'bench'\npolicy = 'shaped'\n\n";
 
 /// The LACs, and the LNS that takes the switched calls.
-pub struct LacsAndNextLns {
+pub(crate) struct LacsAndNextLns {
     lacs: Vec<Simulator>,
     /// Calls of each LAC so far.
     placed: u64,
@@ -65,7 +65,7 @@ pub struct LacsAndNextLns {
 
 impl LacsAndNextLns {
     /// Adds the profiles to every node's configuration, and starts the LACs.
-    pub fn start(bed: &ChaosLab) -> Result<Self> {
+    pub(super) fn start(bed: &ChaosLab) -> Result<Self> {
         bed.router(2).namespace.ip(&format!("route add {ANYCAST} via 10.30.0.1"))?;
         let next_lns = next_lns::start(bed.program(), &bed.core)?;
         let addresses = (u32::from(FIRST_LAC) + u32::from(LACS)..).map(Ipv4Addr::from);
@@ -95,7 +95,7 @@ impl LacsAndNextLns {
     }
 
     /// Closes all tunnels, so that the background billing checks see the accounting Stops of these calls too.
-    pub fn close(mut self, bed: &ChaosLab) -> Result<()> {
+    pub(super) fn close(mut self, bed: &ChaosLab) -> Result<()> {
         for lac in &mut self.lacs {
             lac.request(&Command::Close)?;
         }
@@ -110,7 +110,7 @@ impl LacsAndNextLns {
 
     /// Places more calls of every kind, and checks that these and all earlier ones are up and have never been
     /// disturbed.
-    pub fn place_and_check(&mut self, bed: &ChaosLab) -> Result<()> {
+    pub(crate) fn place_and_check(&mut self, bed: &ChaosLab) -> Result<()> {
         self.placed += u64::from(CALLS);
         for (lac, TestedSessionKind { name, .. }) in self.lacs.iter_mut().zip(KINDS) {
             lac.dial(CALLS, None)?;

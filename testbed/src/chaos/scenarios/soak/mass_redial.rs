@@ -10,20 +10,20 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, LacProfiles, LoadGeneratorConfig, Simulator};
 
 /// More than the initial setup windows of three nodes, so that calls must wait.
-pub const LINES: u32 = 2_000;
+pub(super) const LINES: u32 = 2_000;
 const TUNNELS: u16 = 8;
 /// After the faults, a call can need its timeout of 30 s, and a LAC twice as long to give up a half-open tunnel.
 const ONLINE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The LACs of that carrier.
-pub struct RedialledCarrier {
+pub(crate) struct RedialledCarrier {
     lacs: Simulator,
     /// The sessions that were lost or renegotiated in earlier redials.
     disturbed: u64,
 }
 
 impl RedialledCarrier {
-    pub fn start(bed: &ChaosLab, seed: u64) -> Result<Self> {
+    pub(super) fn start(bed: &ChaosLab, seed: u64) -> Result<Self> {
         let plan = bed.with_version(LoadGeneratorConfig {
             lacs: TUNNELS,
             source: Ipv4Addr::from_bits(FIRST_LAC.to_bits() + u32::from(LACS)).into(),
@@ -39,12 +39,12 @@ impl RedialledCarrier {
         Ok(Self { lacs: Simulator::spawn_by(bed.lac.command(current_executable()), &plan)?, disturbed: 0 })
     }
 
-    pub fn dial_all(&mut self) -> Result<()> {
+    pub(crate) fn dial_all(&mut self) -> Result<()> {
         Ok(self.lacs.dial(LINES, None)?)
     }
 
     /// Requires that every line gets online and stays so, and then closes the tunnels.
-    pub fn finish(&mut self) -> Result<()> {
+    pub(super) fn finish(&mut self) -> Result<()> {
         let online = self.lacs.wait_until("the end of the mass redial", ONLINE_TIMEOUT, |report| {
             report.sessions_open == u64::from(LINES)
         });

@@ -11,7 +11,7 @@ const SECTION: &str = "[[lac]]\nname = \"";
 const RENAME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Renames the only `[[lac]]`. The open tunnels must follow it on every node.
-pub fn rename_lac(bed: &ChaosLab, name: &str) -> Result<()> {
+pub(crate) fn rename_lac(bed: &ChaosLab, name: &str) -> Result<()> {
     let rename = |text: String| {
         let (before, rest) = text.split_once(SECTION).expect("the lab has a LAC profile");
         format!("{before}{SECTION}{name}{}", rest.trim_start_matches(|it| it != '"'))

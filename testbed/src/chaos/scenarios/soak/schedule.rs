@@ -14,7 +14,7 @@ const STAGGER_MS: RangeInclusive<u64> = 0..=6_000;
 const OVERLAP_MS: RangeInclusive<u64> = 4_000..=40_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub(super) enum Fault {
     /// The node dies with its disk, and a node with a new ID takes its place.
     Replacement,
     Kill,
@@ -57,7 +57,7 @@ const MILD: [Fault; 6] = [
 const NO_QUORUM_EVERY: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ScheduledFault {
+pub(crate) struct ScheduledFault {
     pub fault: Fault,
     /// The victim's index in the member list, because a replaced node gets a new ID.
     pub member: usize,
@@ -67,7 +67,7 @@ pub struct ScheduledFault {
 
 /// Episodes of overlapping faults. One node is always spared, so no session may be lost. The first episode
 /// replaces a node and loses the quorum, so that a short run has both.
-pub fn episodes(seed: u64, members: usize) -> impl Iterator<Item = Vec<ScheduledFault>> {
+pub(crate) fn episodes(seed: u64, members: usize) -> impl Iterator<Item = Vec<ScheduledFault>> {
     let (mut rng, mut severe) = (StdRng::seed_from_u64(seed), SEVERE);
     (0..).map(move |number| {
         if number % severe.len() == 0 {

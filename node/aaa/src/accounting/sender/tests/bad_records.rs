@@ -19,14 +19,14 @@ pub(super) struct TimedRun {
 }
 
 impl TimedRun {
-    pub fn queue(&mut self, kind: &str, count: u64) {
+    pub(super) fn queue(&mut self, kind: &str, count: u64) {
         for sequence in self.next..self.next + count {
             self.sender.owe(self.now, &start(sequence, &format!("{kind}{sequence}")), GROUP);
         }
         self.next += count;
     }
 
-    pub fn advance(&mut self, seconds: u64) {
+    pub(super) fn advance(&mut self, seconds: u64) {
         let end = self.now + Duration::from_secs(seconds);
         while self.now < end {
             while let Some(&(_, key, is_stored)) = self.outcomes.first().filter(|(at, ..)| *at <= self.now) {

@@ -64,7 +64,7 @@ pub(super) fn assign(
 
 /// Builds the request with which a pool selects an address or prefix for the session `key`. The session's
 /// tunnel group selects the part of the pool, and `is_own` tells which groups this node owns.
-pub fn allocation_request<'a>(
+pub(crate) fn allocation_request<'a>(
     shared: &ControlPlaneState,
     key: SessionIds,
     is_own: &'a dyn Fn(Group) -> bool,
@@ -105,7 +105,7 @@ pub(super) fn reused_networks(
 }
 
 /// Records that the table has rejected the address reserved for this session. The next attempt gets a different one.
-pub fn address_refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
+pub(crate) fn address_refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
     let vrf = shared.directory.vrfs().granted((tunnel, session));
     shared.metrics.count(Counter::AddressRefused);
     ipv6_prefixes::refused(shared, tunnel, session);
@@ -117,7 +117,7 @@ pub fn address_refused(shared: &ControlPlaneState, tunnel: TunnelId, session: Se
 }
 
 /// Frees the address and prefixes that were reserved but never confirmed, when the session's actor stops.
-pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
+pub(crate) fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
     let vrf = shared.directory.vrfs().granted((tunnel, session));
     ipv6_prefixes::release(shared, tunnel, session);
     shared.directory.unverified().release((tunnel, session));

@@ -16,7 +16,7 @@ use crate::quality::{BinWidth, MeasurementBin, SeriesKey, TimeSeries};
 
 /// The lines that a planted cause affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub(super) enum Scope {
     Nothing,
     Line,
     Carrier,
@@ -25,7 +25,7 @@ pub enum Scope {
 
 /// The verdict is about line 0 of LAC 0, which belongs to carrier 0.
 #[derive(Clone, Debug)]
-pub struct Network {
+pub(super) struct Network {
     pub seed: u64,
     pub interval_s: u64,
     /// The carrier and the number of lines of each LAC.
@@ -46,26 +46,26 @@ pub struct Network {
 }
 
 /// SplitMix64, so that a seed means the same with every version of `rand`.
-pub struct Dice(pub u64);
+pub(crate) struct Dice(pub u64);
 
 impl Dice {
-    pub fn unit(&mut self) -> f64 {
+    pub(super) fn unit(&mut self) -> f64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
         ((mixed ^ mixed >> 31) >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    pub fn chance(&mut self, probability: f64) -> bool {
+    pub(super) fn chance(&mut self, probability: f64) -> bool {
         self.unit() < probability
     }
 
     /// A number whose logarithm is evenly distributed.
-    pub fn between(&mut self, low: f64, high: f64) -> f64 {
+    pub(super) fn between(&mut self, low: f64, high: f64) -> f64 {
         low * (high / low).powf(self.unit())
     }
 
-    pub fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+    pub(super) fn pick<T: Copy>(&mut self, all: &[T]) -> T {
         all[(self.unit() * all.len() as f64) as usize]
     }
 }
@@ -88,7 +88,7 @@ struct Line<'a> {
 
 impl Network {
     /// Collects the evidence in the same steps as a node.
-    pub fn evidence(&self) -> Evidence {
+    pub(super) fn evidence(&self) -> Evidence {
         let line = self.line(0, 0);
         let mut record = line.record(self.fine_since_s..self.now_s);
         record.hourly = stored(&record.fine, BinWidth::Hour);

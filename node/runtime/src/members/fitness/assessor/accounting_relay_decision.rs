@@ -57,13 +57,13 @@ fn accounting_service(group: &str) -> ServerGroupService {
 
 impl FitnessAssessor {
     /// Whether another member has, or may soon report, an accounting server in this group.
-    pub fn others_have_accounting_for(&self, group: &str) -> bool {
+    pub(crate) fn others_have_accounting_for(&self, group: &str) -> bool {
         let is_starting = self.started.is_none_or(|at| self.now < at + STARTUP_GRACE);
         self.is_accounted_by_any(group, |is_older| is_starting && !is_older)
     }
 
     /// Whether another member has any accounting server.
-    pub fn others_have_accounting(&self) -> bool {
+    pub(crate) fn others_have_accounting(&self) -> bool {
         self.reports.values().any(|(_, note)| !note.accounts.is_empty())
     }
 
@@ -81,7 +81,7 @@ impl FitnessAssessor {
 
     /// Returns the route of a record whose server group has no accounting server on this node. `is_known`
     /// means that the group exists here, so accounting was switched off on purpose.
-    pub fn route_without_server(&mut self, group: &str, is_known: bool) -> AccountingRoute {
+    pub(crate) fn route_without_server(&mut self, group: &str, is_known: bool) -> AccountingRoute {
         match self.choose_relay(group) {
             Some(node) => AccountingRoute::Through(node),
             None if is_known && self.others_have_accounting_for(group) => AccountingRoute::Hold,
@@ -95,7 +95,7 @@ impl FitnessAssessor {
     }
 
     /// Returns the member that should relay a record that has been unanswered for `waited`.
-    pub fn fallback_relay(&self, group: &str, waited: Duration) -> Option<NodeId> {
+    pub(crate) fn fallback_relay(&self, group: &str, waited: Duration) -> Option<NodeId> {
         let limit = match () {
             () if self.outages.contains_key(&accounting_service(group)) => TRIAL_TIMEOUT,
             () if !self.is_failing(group) => return None,
@@ -109,7 +109,7 @@ impl FitnessAssessor {
     ///
     /// The first success may mean that the server has just returned for all nodes. A local failure between
     /// two relayed successes proves an outage, even if the server ignores Status-Server.
-    pub fn handle_fallback_delivered(&mut self, now: Duration, group: &str, tried: Duration) {
+    pub(crate) fn handle_fallback_delivered(&mut self, now: Duration, group: &str, tried: Duration) {
         if self.is_failing(group) && *self.routes.relayed.entry(group.to_owned()).or_insert(now) <= tried {
             let outage = LocalServiceOutage { since: now, next_trial: Some(now + TRIAL_INTERVAL) };
             self.outages.entry(accounting_service(group)).or_insert(outage);
@@ -117,7 +117,7 @@ impl FitnessAssessor {
     }
 
     /// Records that a member could not deliver a record for this node.
-    pub fn handle_relay_failed(&mut self, node: NodeId) {
+    pub(crate) fn handle_relay_failed(&mut self, node: NodeId) {
         self.routes.failed = node;
     }
 

@@ -25,7 +25,7 @@ pub(super) struct AnnouncedOffsets(MetricOffsets);
 
 impl AnnouncedOffsets {
     /// Returns the changes among these networks.
-    pub fn update(
+    pub(super) fn update(
         &mut self,
         nets: &[IpNet],
         routes: &SubscriberRoutes,

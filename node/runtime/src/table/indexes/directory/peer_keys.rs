@@ -50,7 +50,7 @@ impl TunnelSessionIndex {
     }
 
     /// Returns, only once, the established tunnel that held the key of `tunnel` before its LAC restarted.
-    pub fn superseded_by(&self, tunnel: TunnelId) -> Option<TunnelId> {
+    pub(crate) fn superseded_by(&self, tunnel: TunnelId) -> Option<TunnelId> {
         let facts = self.tunnel(tunnel)?;
         let mut known = self.peers.get_mut(&(facts.peer, facts.peer_tunnel))?;
         known.take_superseded(tunnel)

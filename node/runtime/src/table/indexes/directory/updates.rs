@@ -308,7 +308,7 @@ impl TunnelSessionIndex {
 
     /// Drops the counters of sessions that were removed up to the log entry `index`, unless `is_wanted`
     /// selects them.
-    pub fn forget_departed(&self, index: u64, is_wanted: impl Fn(&str) -> bool) {
+    pub(crate) fn forget_departed(&self, index: u64, is_wanted: impl Fn(&str) -> bool) {
         self.unreported.retain(|name, ended| ended.index > index || is_wanted(name));
     }
 

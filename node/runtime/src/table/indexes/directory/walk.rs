@@ -53,7 +53,7 @@ impl TunnelSessionIndex {
     }
 
     /// The accounting IDs and the counters of the ended sessions that have not been forgotten yet.
-    pub fn ended_session_counters(&self) -> Vec<(String, Arc<SharedSessionState>)> {
+    pub(crate) fn ended_session_counters(&self) -> Vec<(String, Arc<SharedSessionState>)> {
         let all = self.unreported.iter();
         all.map(|ended| (ended.key().clone(), ended.shared.clone())).collect()
     }

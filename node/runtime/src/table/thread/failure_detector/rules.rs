@@ -15,18 +15,18 @@ const MIXED_VERSION_TIMEOUT_MAX: Duration = Duration::from_millis(800);
 
 /// Counts the ticks for which a witness has been the leader.
 #[derive(Debug, Default)]
-pub struct WitnessAsLeaderTicks(u32);
+pub(crate) struct WitnessAsLeaderTicks(u32);
 
 impl WitnessAsLeaderTicks {
     /// Returns whether to transfer the leadership at this tick.
-    pub fn tick(&mut self, leads_as_witness: bool) -> bool {
+    pub(crate) fn tick(&mut self, leads_as_witness: bool) -> bool {
         self.0 = if leads_as_witness { (self.0 + 1) % WITNESS_LEAD_TICKS } else { 0 };
         leads_as_witness && self.0 == 0
     }
 }
 
 /// Passes the replica's leader, log position and timers to the failure detector.
-pub fn update_view(liveness: &mut Liveness, now: Duration, replica: &Replica, own: LocalStatus) {
+pub(crate) fn update_view(liveness: &mut Liveness, now: Duration, replica: &Replica, own: LocalStatus) {
     let leadership = replica.leadership();
     let view = View {
         leader: leadership.leader.unwrap_or(NodeId::NONE),
@@ -40,7 +40,7 @@ pub fn update_view(liveness: &mut Liveness, now: Duration, replica: &Replica, ow
 }
 
 /// Adapts Raft's timers to the failure timeout that the members need. Returns the timers that the leader must propose.
-pub fn adapt_timers(liveness: &mut Liveness, now: Duration, replica: &mut Replica) -> Option<Timers> {
+pub(crate) fn adapt_timers(liveness: &mut Liveness, now: Duration, replica: &mut Replica) -> Option<Timers> {
     let is_stored = replica.table().version() >= TIMERS_FROM;
     let most = if is_stored { Timers::TIMEOUT_MAX } else { MIXED_VERSION_TIMEOUT_MAX };
     replica.set_needed_timeout(liveness.needed_timeout(now).min(most));
@@ -48,7 +48,7 @@ pub fn adapt_timers(liveness: &mut Liveness, now: Duration, replica: &mut Replic
 }
 
 /// The command that carries out a failover.
-pub fn assign_command(reassign: Reassign, term: u64) -> Assign {
+pub(crate) fn assign_command(reassign: Reassign, term: u64) -> Assign {
     Assign {
         from: reassign.from.get(),
         incarnation: reassign.incarnation,
@@ -58,7 +58,7 @@ pub fn assign_command(reassign: Reassign, term: u64) -> Assign {
 }
 
 /// Converts the Raft membership for the failure detector.
-pub fn to_liveness_members(group: &replica::Members) -> liveness::Members {
+pub(crate) fn to_liveness_members(group: &replica::Members) -> liveness::Members {
     let set = |ids: &[NodeId]| ids.iter().copied().collect();
     liveness::Members {
         voters: set(&group.voters),

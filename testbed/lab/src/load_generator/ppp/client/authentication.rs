@@ -37,7 +37,7 @@ pub enum AllowedAuthMethods {
 
 /// The method that was agreed on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NegotiatedAuthMethod {
+pub(crate) enum NegotiatedAuthMethod {
     Pap,
     ChapMd5,
     MsChapV2,
@@ -45,7 +45,7 @@ pub enum NegotiatedAuthMethod {
 
 impl NegotiatedAuthMethod {
     /// The value of LCP's option 3 for this method.
-    pub fn option(self) -> &'static [u8] {
+    pub(crate) fn option(self) -> &'static [u8] {
         match self {
             Self::Pap => PAP_VALUE,
             Self::ChapMd5 => CHAP_VALUE,
@@ -57,7 +57,7 @@ impl NegotiatedAuthMethod {
 impl AllowedAuthMethods {
     /// Returns the method that the server's option requests, or else the option value to suggest in a
     /// Configure-Nak.
-    pub fn negotiate_method(self, requested: &[u8]) -> Result<NegotiatedAuthMethod, &'static [u8]> {
+    pub(crate) fn negotiate_method(self, requested: &[u8]) -> Result<NegotiatedAuthMethod, &'static [u8]> {
         let (method, wanted) = match requested {
             PAP_VALUE => (Some(NegotiatedAuthMethod::Pap), PAP_VALUE),
             CHAP_VALUE => (Some(NegotiatedAuthMethod::ChapMd5), CHAP_VALUE),

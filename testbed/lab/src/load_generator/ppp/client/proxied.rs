@@ -19,7 +19,7 @@ impl Client {
     ///
     /// The AVPs hold the password for [`AllowedAuthMethods::Pap`], and otherwise a CHAP response. There is no
     /// standard for proxying MS-CHAPv2, so such a client uses CHAP until the LNS renegotiates.
-    pub fn start_proxied(ctx: &mut Context<'_>) -> (Self, Proxy) {
+    pub(crate) fn start_proxied(ctx: &mut Context<'_>) -> (Self, Proxy) {
         let mut client = Self::new(ctx);
         let method = match ctx.login.authentication {
             AllowedAuthMethods::Pap => NegotiatedAuthMethod::Pap,
