@@ -74,6 +74,7 @@ pub struct Netlink {
 }
 
 /// A netlink request under construction: header and payload. The length in the header is filled in last.
+#[derive(Clone)]
 pub(crate) struct NetlinkRequest(Vec<u8>);
 
 impl Netlink {

@@ -7,8 +7,12 @@ use super::{HEADER, Netlink, NetlinkRequest};
 /// Maximum size of one reply datagram from the kernel, in bytes.
 pub(super) const MAX_REPLY_LEN: usize = 32 << 10;
 
+/// How often a dump is requested while its objects keep changing.
+const ATTEMPTS_MAX: usize = 100;
+
 impl Netlink {
-    /// Sends a dump request and calls `take` with the type and payload of each reply message.
+    /// Sends a dump request and calls `take` with the type and payload of each reply message. A dump can lack
+    /// objects if others changed meanwhile, so it is then repeated.
     ///
     /// # Errors
     /// The netlink request failed or timed out.
@@ -17,19 +21,35 @@ impl Netlink {
         question: NetlinkRequest,
         mut take: impl FnMut(u16, &[u8]),
     ) -> io::Result<()> {
+        for _ in 0..ATTEMPTS_MAX {
+            let mut messages = Vec::new();
+            if self.stream_dump(question.clone(), |kind, message| messages.push((kind, message.to_vec())))? {
+                messages.iter().for_each(|(kind, message)| take(*kind, message));
+                return Ok(());
+            }
+        }
+        Err(io::Error::other("the network configuration keeps changing while it is read"))
+    }
+
+    /// Passes on each message as it arrives. Returns whether the dump was consistent.
+    pub(super) fn stream_dump(
+        &mut self,
+        question: NetlinkRequest,
+        mut take: impl FnMut(u16, &[u8]),
+    ) -> io::Result<bool> {
         self.sequence = self.sequence.wrapping_add(1);
         self.socket.write_all(&question.finish(self.sequence))?;
-        let mut answer = vec![0; MAX_REPLY_LEN];
+        let (mut answer, mut is_consistent) = (vec![0; MAX_REPLY_LEN], true);
         loop {
             let length = self.socket.read(&mut answer)?;
             for message in Messages(&answer[..length]) {
-                match message_type(message, self.sequence) {
-                    Some(kind) if [libc::NLMSG_DONE, libc::NLMSG_ERROR].contains(&i32::from(kind)) => {
-                        return dump_result(message);
-                    }
-                    Some(kind) => take(kind, &message[HEADER..]),
-                    None => {}
+                let Some(kind) = message_type(message, self.sequence) else { continue };
+                let flags = u16::from_ne_bytes([message[6], message[7]]);
+                is_consistent &= i32::from(flags) & libc::NLM_F_DUMP_INTR == 0;
+                if [libc::NLMSG_DONE, libc::NLMSG_ERROR].contains(&i32::from(kind)) {
+                    return dump_result(message).map(|()| is_consistent);
                 }
+                take(kind, &message[HEADER..]);
             }
         }
     }
@@ -66,6 +86,8 @@ fn dump_result(message: &[u8]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use socket2::{Domain, Socket, Type};
+
     use super::*;
 
     fn message(kind: u16, sequence: u32, rest: &[u8]) -> Vec<u8> {
@@ -97,5 +119,20 @@ mod tests {
         assert!(end(0).is_ok() && dump_result(&message(3, 3, &[])).is_ok());
         let error = end(-libc::EPERM).expect_err("refused");
         assert_eq!(error.raw_os_error(), Some(libc::EPERM));
+    }
+
+    #[test]
+    fn interrupted_dump_is_repeated() {
+        let (socket, mut kernel) = Socket::pair(Domain::UNIX, Type::DGRAM, None).expect("sockets");
+        let done = |sequence| message(libc::NLMSG_DONE as u16, sequence, &[]);
+        let mut interrupted = message(24, 1, b"two");
+        interrupted[6..8].copy_from_slice(&(libc::NLM_F_DUMP_INTR as u16).to_ne_bytes());
+        kernel.write_all(&[interrupted, done(1)].concat()).expect("sent");
+        kernel.write_all(&[message(24, 2, b"one"), message(24, 2, b"two"), done(2)].concat()).expect("sent");
+        let mut found = Vec::new();
+        Netlink { socket, sequence: 0 }
+            .request_dump(NetlinkRequest::new(26, libc::NLM_F_DUMP), |_, it| found.push(it.to_vec()))
+            .expect("the second dump is complete");
+        assert_eq!(found, [b"one", b"two"]);
     }
 }

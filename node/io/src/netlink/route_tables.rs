@@ -82,7 +82,8 @@ impl Netlink {
         let mut question = NetlinkRequest::new(libc::RTM_GETROUTE, libc::NLM_F_DUMP);
         question.push_bytes(&which);
         question.push_bytes(&0u32.to_ne_bytes());
-        let result = self.request_dump(question, |kind, route| {
+        // A full BGP table is too large to buffer, and the kernel never marks a dump of routes as interrupted.
+        let result = self.stream_dump(question, |kind, route| {
             if kind == libc::RTM_NEWROUTE {
                 take(route);
             }
@@ -97,7 +98,7 @@ impl Netlink {
             {
                 Ok(())
             }
-            outcome => outcome,
+            outcome => outcome.map(drop),
         }
     }
 }
