@@ -45,8 +45,8 @@ pub fn speed(bits_per_second: u64) -> String {
     let value = bits_per_second as f64;
     match bits_per_second {
         0..1_000 => bits_per_second.to_string(),
-        1_000..1_000_000 => format!("{:.0}k", value / 1e3),
-        1_000_000..1_000_000_000 => format!("{:.1}M", value / 1e6),
+        1_000..999_500 => format!("{:.0}k", value / 1e3),
+        999_500..999_950_000 => format!("{:.1}M", value / 1e6),
         _ => format!("{:.1}G", value / 1e9),
     }
 }
@@ -133,6 +133,8 @@ mod tests {
         assert_eq!(shown, ["-", "512k", "100M", "2500k", "1G", "1500"]);
         let measured = [0, 950_400, 12_340_000, 1_000_000_000].map(speed);
         assert_eq!(measured, ["0", "950k", "12.3M", "1.0G"]);
+        let rounded_up = [999_499, 999_600, 999_940_000, 999_960_000].map(speed);
+        assert_eq!(rounded_up, ["999k", "1.0M", "999.9M", "1.0G"]);
     }
 
     #[test]
