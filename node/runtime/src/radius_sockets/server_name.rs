@@ -11,9 +11,6 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
-/// An X.500 common name (2.5.4.3) in DER.
-const COMMON_NAME: &[u8] = &[0x06, 3, 0x55, 0x04, 0x03];
-
 /// Verifies a server certificate. Matches the common name if the certificate has no subject alternative
 /// names.
 #[derive(Debug)]
@@ -87,13 +84,24 @@ impl ServerCertVerifier for ServerNameVerifier {
 
 /// Returns the last common name of the certificate's subject, which is the most specific one.
 fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
-    let subject = certificate.subject();
-    let at = subject.windows(COMMON_NAME.len()).rposition(|window| window == COMMON_NAME)?;
-    // The DER string has a tag, a one-octet length (at most 64, RFC 5280, appendix A.1), and the content.
-    let [_, length, rest @ ..] = &subject[at + COMMON_NAME.len()..] else {
-        return None;
-    };
-    let name = rest.get(..usize::from(*length))?;
-    std::str::from_utf8(name).ok().map(str::to_owned)
+    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    Some(certificate.subject().iter_common_name().last()?.as_str().ok()?.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
+
+    use super::*;
+
+    #[test]
+    fn common_name_is_not_taken_from_inside_another_attribute() {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, "client");
+        // The DER encoding of a common name.
+        params.distinguished_name.push(DnType::OrganizationName, "\x06\x03\x55\x04\x03\x0c\x06radius");
+        let certificate = params.self_signed(&KeyPair::generate().expect("a key")).expect("signed");
+        assert_eq!(common_name(certificate.der()).as_deref(), Some("client"));
+    }
 }
