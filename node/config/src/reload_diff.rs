@@ -63,10 +63,6 @@ impl ReloadDiffBuilder {
         self.each_key("ppp", &old.ppp, &mut new.ppp);
         self.as_a_whole("login", &old.login, &mut new.login);
         self.each_key("aaa", &old.aaa, &mut new.aaa);
-        if old.aaa.radius == new.aaa.radius && old.aaa.is_radius_set != new.aaa.is_radius_set {
-            let state = if new.aaa.is_radius_set { "set" } else { "removed" };
-            self.applied.push(format!("aaa.radius: {state}, with the same groups as before"));
-        }
         if old.aaa.attributes.rates != new.aaa.attributes.rates {
             self.applied.push("rate_attribute: changed".to_owned());
         }

@@ -116,14 +116,16 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
         .map(|(position, s)| s.read_with(|server, s| aaa_radius_realm::server_rules(server, s, position)))
         .collect();
     let clients = root.each("coa_client", coa::client_rules);
+    let realms = root.each("realm", aaa_radius_realm::realm_rules);
+    let lacs = root.each("lac", lac::lac_rules);
     let mut config = Config {
         coa: root.section("coa").read_with(|coa: &mut CoaConfig, _| coa.policy.clients = clients),
         aaa: root.section("aaa").read_with(|aaa: &mut AaaConfig, s| {
-            aaa_radius_realm::aaa_rules(aaa, s, &servers);
+            aaa_radius_realm::aaa_rules(aaa, s, &servers, (&realms, &lacs));
             rate_and_ignored_attributes::complete(&mut aaa.attributes, s, root.sections("rate_attribute"));
         }),
         radius: servers,
-        realms: root.each("realm", aaa_radius_realm::realm_rules),
+        realms,
         node: node_tun_log_api::node(root.section("node")),
         tun: root.section("tun").read_with(node_tun_log_api::tun_rules),
         log: root.section("log").read(),
@@ -136,7 +138,7 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
         login: root.section("login").read_with(login::login_rules),
         pools: root.each("pool", pool::pool_rules),
         vrfs: root.each("vrf", vrf::vrf_rules),
-        lacs: root.each("lac", lac::lac_rules),
+        lacs,
         forwards: root.each("forward", forward::forward_rules),
         sites: root.each("site", site::site_rules),
         pseudowires: root.each("pseudowire", pseudowire::pseudowire_rules),

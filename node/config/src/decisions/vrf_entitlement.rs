@@ -7,10 +7,8 @@ use std::collections::BTreeSet;
 
 use holdfast_lns::rows::vrf::VrfSettings;
 
+use crate::sections::aaa_radius_realm::DEFAULT_GROUP;
 use crate::{Config, DEFAULT_VRF, LocalUse, RadiusConfig, RealmConfig};
-
-/// The group of a server without `group`.
-const DEFAULT_GROUP: &str = "default";
 
 /// Why the Access-Accept of a server group does not prove that a login belongs into a VRF.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,11 +19,6 @@ pub enum NotEntitled {
          [aaa] radius leaves out, or remove strip_realm"
     )]
     UnseenRealm { realm: String, group: String },
-    #[error(
-        "the RADIUS group {group:?} belongs to the realm {realm:?} with its vrf or allowed_vrfs, but also gets other \
-         logins and their passwords as a fallback, because [aaa] radius defaults to all groups; set [aaa] radius"
-    )]
-    UnlistedGroup { realm: String, group: String },
     #[error(
         "the RADIUS group {group:?} may not select a VRF beyond allowed_vrfs of the realm {realm:?}, also where [aaa] \
          radius, [[lac]] radius or another [[realm]] radius selects it; use separate groups, or extend allowed_vrfs"
@@ -58,11 +51,6 @@ impl<'c> ServerGroup<'c> {
         let vrf = settings.granted.as_ref().map_or(DEFAULT_VRF, |vrf| &vrf.name);
         let is_ordinary = vrf == settings.of_default_policy.as_deref().unwrap_or(DEFAULT_VRF);
         let is_named = !settings.named.is_empty();
-        if typed.is_none()
-            && let Some(realm) = self.reserved_for()
-        {
-            return Err(self.unlisted(realm));
-        }
         if typed.is_none_or(|realm| realm.allowed_vrfs.is_none())
             && let limits @ [realm, ..] = &self.limiting_realms()[..]
             && !limits.iter().any(|realm| realm.allows_vrf(vrf))
@@ -108,17 +96,11 @@ impl<'c> ServerGroup<'c> {
         self.config.lacs.iter().any(|lac| self.is_in(lac.radius.as_ref().unwrap_or(&self.config.aaa.radius)))
     }
 
-    /// Whether the operator has written the group into a list for such names.
+    /// Whether the group is in a list for such names.
     fn is_listed(self) -> bool {
         let Config { aaa, lacs, .. } = self.config;
         let lists = lacs.iter().filter_map(|lac| lac.radius.as_ref());
-        lists.chain(aaa.is_radius_set.then_some(&aaa.radius)).any(|list| self.is_in(list))
-    }
-
-    /// One of the realms with VRFs that are the group's only purpose.
-    fn reserved_for(self) -> Option<&'c RealmConfig> {
-        let realm = self.realms().find(|realm| self.is_first_in(&realm.radius))?;
-        (!self.is_main() && !self.is_listed() && self.realms().all(has_vrf_keys)).then_some(realm)
+        lists.chain([&aaa.radius]).any(|list| self.is_in(list))
     }
 
     /// The realms whose `allowed_vrfs` apply to the group's other logins too. Empty if the group is not limited.
@@ -151,10 +133,8 @@ impl<'c> ServerGroup<'c> {
 
     /// Whether the group would accept the accounts of other VRFs under this realm.
     fn cannot_verify(self, realm: &RealmConfig) -> bool {
-        let is_shared = |group: Self| {
-            (group.gets_other_names() && group.reserved_for().is_none())
-                || group.realms().any(|other| other.vrf != realm.vrf)
-        };
+        let is_shared =
+            |group: Self| group.gets_other_names() || group.realms().any(|other| other.vrf != realm.vrf);
         self.config.login.strip_realm
             && realm.vrf.is_some()
             && self.substituted_realm().is_none_or(|seen| seen.vrf != realm.vrf)
@@ -165,18 +145,13 @@ impl<'c> ServerGroup<'c> {
         NotEntitled::UnseenRealm { realm: realm.name.clone(), group: self.name.to_owned() }
     }
 
-    fn unlisted(self, realm: &RealmConfig) -> NotEntitled {
-        NotEntitled::UnlistedGroup { realm: realm.name.clone(), group: self.name.to_owned() }
-    }
-
     fn limited(self, realm: &RealmConfig) -> NotEntitled {
         NotEntitled::LimitedGroup { realm: realm.name.clone(), group: self.name.to_owned() }
     }
 
     /// The results of [`Self::check_vrf`] that the configuration makes possible.
     fn possible_rejections(self) -> Vec<NotEntitled> {
-        let reserved = self.reserved_for().filter(|_| self.gets_other_names());
-        let is_general = self.gets_other_names() && reserved.is_none();
+        let is_general = self.gets_other_names();
         let is_open = is_general || self.realms().any(|realm| realm.allowed_vrfs.is_none());
         let limiting = self.limiting_realms().into_iter().next().filter(|_| is_open);
         let left = self.substituted_realm().filter(|seen| {
@@ -184,21 +159,18 @@ impl<'c> ServerGroup<'c> {
         });
         let unseen = self.realms().filter(|realm| self.cannot_verify(realm)).chain(left);
         let mut all = Vec::from_iter(unseen.map(|realm| self.unseen(realm)));
-        all.extend(reserved.map(|realm| self.unlisted(realm)));
         all.extend(limiting.map(|realm| self.limited(realm)));
         all
     }
 
     /// Warns about a realm's group that may as well be the operator's own, so that its logins cannot be rejected.
     fn unchecked_use(self) -> Option<String> {
-        let is_doubtful = |realm: &RealmConfig| match self.is_main() {
-            true => realm.allowed_vrfs.is_some(),
-            false => !self.is_listed() && (self.config.vrfs.is_empty() || self.reserved_for().is_none()),
-        };
-        let realm = self.realms().find(|realm| self.is_first_in(&realm.radius) && is_doubtful(realm))?;
+        let is_limited =
+            |realm: &&RealmConfig| self.is_first_in(&realm.radius) && realm.allowed_vrfs.is_some();
+        let realm = self.realms().find(is_limited).filter(|_| self.is_main())?;
         (self.is_in(&self.config.aaa.radius) && self.gets_other_names()).then(|| {
             format!(
-                "[aaa] radius, which defaults to all groups, includes the RADIUS group {:?} of the realm {:?}, so that \
+                "[aaa] radius includes the RADIUS group {:?} of the realm {:?}, so that \
                  group can give other subscribers any VRF, pool or policy, regardless of allowed_vrfs; list only your \
                  own groups in [aaa] radius, and give a realm with allowed_vrfs another group",
                 self.name, realm.name

@@ -9,8 +9,10 @@ use super::rate_and_ignored_attributes::AttributeSettings;
 use crate::keys::{choices, combined, duration, list, name, no_key, number, secret, section, value};
 use crate::load::read::{MISSING, Reader, Section};
 use crate::values::duration::{self, HOUR, SECOND};
-use crate::{Config, Secret};
+use crate::{Config, LacConfig, Secret};
 
+/// The group of a server without `group`.
+pub(crate) const DEFAULT_GROUP: &str = "default";
 /// The port of RADIUS over TLS (RFC 6614 §2.1).
 const TLS_PORT: u16 = 2083;
 /// The fixed shared secret of RADIUS over TLS (RFC 6614 §2.3). It can be public because TLS protects the
@@ -30,10 +32,9 @@ section! {
         tunnel_links: bool = value().default(false),
         /// RADIUS server groups, in the order in which they are tried. A `[[realm]]` or a `[[lac]]` can name
         /// other groups.
-        radius: Vec<String> = list().example("default").example("").unset("all groups", Vec::new())
+        radius: Vec<String> = list().example("default").example("")
+            .unset("`default`, and the groups that no realm or LAC names", Vec::new())
             .formatted_with(|groups: &Vec<String>| groups.join(", ")).public(),
-        /// Whether `radius` is the operator's choice instead of the default.
-        is_radius_set: bool = no_key(),
         /// When local users (`[[user]]`) are used. `only`: local users only. `first`: local users, then
         /// RADIUS for unknown names. `fallback`: RADIUS, and local users while no RADIUS server answers.
         /// `never`: RADIUS only.
@@ -90,7 +91,7 @@ section! {
         label: String = no_key(),
         /// The server group that this server belongs to. `[aaa]`, `[[realm]]` and `[[lac]]` select groups by
         /// name.
-        group: String = name::<64>().example("gold").default("default").public(),
+        group: String = name::<64>().example("gold").default(DEFAULT_GROUP).public(),
         /// IPv4 or IPv6 address of the RADIUS server.
         address: IpAddr = value().example("10.0.0.6").required_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)).public(),
         /// Port for authentication. With 0, the server is not used for authentication.
@@ -195,15 +196,31 @@ impl RealmConfig {
     }
 }
 
-pub(crate) fn aaa_rules(aaa: &mut AaaConfig, s: &Section<'_>, servers: &[RadiusConfig]) {
-    aaa.is_radius_set = s.is_set("radius");
-    if !aaa.is_radius_set {
-        let mut seen = HashSet::new();
-        let groups = servers.iter().map(|server| &server.group);
-        aaa.radius = groups.filter(|group| seen.insert(*group)).cloned().collect();
-    }
+pub(crate) fn aaa_rules(
+    aaa: &mut AaaConfig,
+    s: &Section<'_>,
+    servers: &[RadiusConfig],
+    (realms, lacs): (&[RealmConfig], &[LacConfig]),
+) {
     if !s.is_set("local") && !servers.is_empty() {
         aaa.local = LocalUse::Never;
+    }
+    if s.is_set("radius") {
+        return;
+    }
+    // The group of a realm or LAC may belong to a reseller, who must not see the other subscribers' passwords.
+    let named = realms.iter().map(|realm| &realm.radius).chain(lacs.iter().flat_map(|lac| &lac.radius));
+    let mut taken: HashSet<&String> = named.flatten().filter(|group| *group != DEFAULT_GROUP).collect();
+    let groups = servers.iter().map(|server| &server.group);
+    aaa.radius = groups.filter(|group| taken.insert(group)).cloned().collect();
+    let is_used = aaa.local != LocalUse::Only && lacs.iter().any(|lac| lac.radius.is_none());
+    if let Some(server) = servers.first().filter(|_| is_used && aaa.radius.is_empty()) {
+        let text = format!(
+            "is missing, and every RADIUS group belongs to a [[realm]] or [[lac]]; list the groups that get all other \
+             logins and their passwords, such as radius = [{:?}], or set radius = [] for the local users",
+            server.group
+        );
+        s.add_error("radius", text);
     }
 }
 
@@ -360,9 +377,22 @@ mod tests {
     }
 
     #[test]
-    fn default_is_all_server_groups_in_file_order() {
-        let config = parse(&format!("{BASE}{SERVERS}")).expect("valid config");
-        assert_eq!(config.aaa.radius, ["default", "of-lac", "of-realm"]);
+    fn other_logins_never_go_to_the_group_of_a_realm_or_lac() {
+        let more = "[[radius]]\ngroup = 'backup'\naddress = '10.0.0.3'\nsecret = 's'\n\
+                    [[realm]]\nname = 'own.example'\nradius = ['of-realm', 'default']\n";
+        let config = parse(&format!("{BASE}{SERVERS}{more}")).expect("valid config");
+        assert_eq!(config.radius_groups("b", b"bob"), ["default", "backup"]);
+    }
+
+    #[test]
+    fn file_without_a_group_for_other_logins_is_refused_if_there_can_be_any() {
+        let text = format!("{BASE}[[radius]]\ngroup = 'of-lac'\naddress = '10.0.0.2'\nsecret = 's'\n");
+        let errors = parse(&text).expect_err("LAC b has no group").concat();
+        assert!(errors.contains("aaa.radius: is missing"), "{errors}");
+        for remedy in ["radius = ['of-lac']", "radius = []", "local = 'only'"] {
+            parse(&format!("{text}[aaa]\n{remedy}")).expect(remedy);
+        }
+        parse(&text.replace("\"*\"", "'*'\nradius = []")).expect("each LAC has its own list");
     }
 
     #[test]
