@@ -64,6 +64,11 @@ pub(crate) fn is_entry(text: &str) -> bool {
     words.next().is_some() && ["permit", "deny", "remark"].iter().any(|word| first.eq_ignore_ascii_case(word))
 }
 
+/// Whether the text is the number of a standard or extended IP access list.
+pub(super) fn is_list_number(text: &str) -> bool {
+    matches!(text.parse(), Ok(1..=199_u16 | 1300..=2699))
+}
+
 impl AclEntry {
     /// Returns the implicit deny at the end of every Cisco access list.
     pub(crate) fn deny_all() -> Self {

@@ -186,6 +186,9 @@ impl<'c> RateAndFilterCollector<'c> {
             Kind::MpdLimit => self.rates.add_scoped(rate_formats::mpd_limit(text(item)?)?),
             Kind::AscendDataRate => self.rates.add_ascend(RateAndBurst::new(integer(item)?, 1)?),
             Kind::FilterId => match text(item)? {
+                number if super::cisco_acl::is_list_number(number) => {
+                    return self.filter(number, FilterScope::ALL);
+                }
                 rate if rate_formats::is_rate_like(rate) && !policies.knows(rate) => {
                     self.rates.set_all(
                         [Direction::Down, Direction::Up]

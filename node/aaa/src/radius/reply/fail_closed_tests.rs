@@ -473,3 +473,20 @@ fn a_prefix_of_128_bits_is_an_address() {
     assert_eq!(as_prefix.accepted().interface_id, Some([0, 0, 0, 0, 0, 10, 0, 11]));
     assert_eq!(as_prefix.profile, as_address.profile);
 }
+
+#[test]
+fn number_of_an_access_list_is_no_rate_unless_a_rate_attribute_says_so() {
+    let rate = |more, id: &str| login(more, &[(0, 11, id.as_bytes())]).profile.map(|it| it.service.rate_down);
+    for number in ["1", "150", "199", "1300", "2699"] {
+        assert_matches!(rate("", number), Err(why) if why.contains(number));
+    }
+    for (id, bits) in
+        [("200", 200_000), ("1299", 1_299_000), ("2700", 2_700_000), ("150k", 150_000), ("150/150", 150_000)]
+    {
+        assert_eq!(rate("", id), Ok(bits), "{id}");
+    }
+    assert_eq!(
+        rate("[[rate_attribute]]\nname = 'Filter-Id'\ndirection = 'both'\nunit = 'kbit/s'", "2048"),
+        Ok(2_048_000)
+    );
+}
