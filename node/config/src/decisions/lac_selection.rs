@@ -15,6 +15,11 @@ impl LacConfig {
         let address = address.to_canonical();
         self.addresses.is_empty() || self.addresses.iter().any(|net| net.contains(&address))
     }
+
+    /// Like [`Self::matches_address`], but an empty list or a prefix that matches everybody does not count.
+    pub fn lists_address(&self, address: IpAddr) -> bool {
+        self.addresses.iter().any(|net| net.prefix_len() > 0 && net.contains(&address.to_canonical()))
+    }
 }
 
 impl Config {

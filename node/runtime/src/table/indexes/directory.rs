@@ -113,6 +113,12 @@ impl TunnelIndexEntry {
             .then(|| config.lac_of_tunnel(&self.admitted_by, &self.host_name, self.peer.ip()))?
     }
 
+    /// Whether a secret, IPsec or its address shows who the peer is. Anybody can send a host name.
+    pub fn is_identified(&self, config: &Config) -> bool {
+        let is_listed = |lac: &LacConfig| lac.lists_address(self.peer.ip());
+        self.is_authenticated || self.ipsec.is_some() || self.lac(config).is_some_and(is_listed)
+    }
+
     /// Whether this is an inbound tunnel to which no `[[lac]]` applies any more.
     pub fn lacks_profile(&self, config: &Config) -> bool {
         self.initiator == Initiator::Peer && self.lac(config).is_none()
