@@ -129,7 +129,7 @@ groups:
           summary: "No RADIUS server of group {{ $labels.group }} answers {{ $labels.instance }} ({{ $labels.purpose }})"
           description: "Without an authentication server, RADIUS logins fail. Without an accounting server, records are queued until a server answers."
       - alert: HoldfastNearLimit
-        expr: holdfast_limit_current{limit=~"max_sessions|max_tunnels|table_entries|tunnel_ids|fast_path_sessions|outside_networks|shared_networks"} / holdfast_limit > 0.9
+        expr: holdfast_limit_current{limit=~"max_sessions|max_tunnels|table_entries|tunnel_ids|fast_path_sessions|outside_networks"} / holdfast_limit > 0.9
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -39,8 +39,9 @@ pub(crate) async fn regroup_after_reloads(common: RuntimeHandles) {
                     && before.policies == config.policies
                     && before.probes_any_line() == config.probes_any_line())
         });
-        let sizes = |config: &Arc<Config>| (config.ppp.mtu, config.ppp.mss_clamp);
-        let affects_all = followed.as_ref().is_some_and(|before| sizes(before) != sizes(&config));
+        let of_all =
+            |config: &Arc<Config>| (config.ppp.mtu, config.ppp.mss_clamp, config.login.netmask_routes);
+        let affects_all = followed.as_ref().is_some_and(|before| of_all(before) != of_all(&config));
         if is_same || regroup(&common, config.clone(), affects_all).await.is_some() {
             followed = Some(config);
         }

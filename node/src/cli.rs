@@ -22,7 +22,6 @@ mod request;
 mod run;
 mod sessions;
 mod setup;
-mod shared_networks;
 mod shutdown;
 mod sites;
 mod socket_selection;
@@ -290,19 +289,6 @@ enum Command {
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Let a Framed-IP-Netmask route a network again that several users have shared
-    ///
-    /// The command applies to all members. A subscriber who logged in while the network was listed gets the route at
-    /// the next login.
-    ClearSharedNetwork {
-        /// IPv4 network as listed by `holdfast status`, such as 203.0.113.0/24
-        network: ipnet::Ipv4Net,
-        #[command(flatten)]
-        node: NodeArgs,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
     /// Delete a user's call history and graphs on all nodes
     Forget {
         /// Full user name
@@ -528,9 +514,6 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::Trace(args)) => trace::trace(args),
         Some(Command::SupportBundle(args)) => support_bundle::run(args),
         Some(Command::Export { user, node }) => export_and_forget::export(&node, user),
-        Some(Command::ClearSharedNetwork { network, node, json }) => {
-            shared_networks::clear(&node, network.trunc(), json)
-        }
         Some(Command::Forget { user, yes, node, json }) => export_and_forget::forget(&node, user, yes, json),
         Some(Command::Disconnect { lac: Some(name), rate, node, json, .. }) => {
             disconnect::lac(&node, &name, rate, json)

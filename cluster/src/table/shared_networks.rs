@@ -1,5 +1,5 @@
-//! Stores the IPv4 networks that contain the addresses of several subscribers. A netmask must not route such
-//! a network to one subscriber. The table only stores the networks; the nodes detect them.
+//! Stores the IPv4 networks in which releases up to 0.4.0 have found the addresses of several subscribers. Nothing
+//! reads them any more, but their log entries must replay, and a member that is rolled back needs them.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};

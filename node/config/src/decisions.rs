@@ -4,6 +4,7 @@ mod aggregate_selection;
 mod forward_selection;
 mod ipsec_requirements;
 mod lac_selection;
+mod netmask_routes;
 mod unverified_logins;
 mod user_names_and_realms;
 pub(crate) mod vrf_entitlement;

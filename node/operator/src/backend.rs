@@ -76,9 +76,6 @@ pub struct ProcessState {
     pub history: CallHistory,
     /// The countdown to the finalization of an upgrade.
     pub finalization: super::cluster::finalization::UpgradeFinalizer,
-    /// Tells the other members which Framed-IP-Netmask networks hold the addresses of several users. Needed
-    /// only until the upgrade is finalized.
-    pub netmasks: super::commands::shared_networks::SharedNetworkSync,
     /// The loss, latency and throughput of lines.
     pub quality: Arc<LineQualityHandle>,
     /// Shows whether the critical threads are making progress.
@@ -265,10 +262,6 @@ impl ApiBackend for NodeBackend {
             shards: self.shards(&census.tunnel_ids, &census.session_tunnels),
             table: shared.table.published().status(),
             finalization: self.process.finalization.pending(shared),
-            shared_networks: super::commands::shared_networks::withheld(shared)
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
             ride_through_remaining_seconds: holdfast_monitoring::watchers::ride_through_status::remaining(
                 shared,
             )
@@ -510,10 +503,6 @@ impl ApiBackend for NodeBackend {
                 crate::verify::cluster(self).await.map(|checks| Reply::Verified { checks })
             }
         }
-    }
-
-    async fn clear_shared_network(&self, network: ipnet::Ipv4Net) -> Result<(), ApiError> {
-        super::commands::shared_networks::clear(self, network.trunc()).await
     }
 
     async fn finalize(&self) -> Result<holdfast_management::api::Finalized, ApiError> {

@@ -14,7 +14,7 @@ use crate::cluster::{
     auto_membership, finalization, first_announcement, leader_commands, pseudowire_failover, rolling_restart,
     witness_role,
 };
-use crate::commands::{coa, reload, shared_networks};
+use crate::commands::{coa, reload};
 use crate::queries::{local_diagnosis, problems, trace};
 
 /// Starts the tasks for a node that has become ready.
@@ -35,7 +35,6 @@ pub fn spawn(tasks: &mut Tasks, members: &Arc<MemberRpc>, coa_sockets: Vec<CoaSo
     tasks.spawn(Task::essential("unfit-handover"), shared, handover::hand_over_while_unfit);
     tasks.spawn(Task::essential("pseudowire-reports"), shared, pseudowire_failover::report);
     tasks.spawn(Task::essential("pseudowire-handover"), shared, pseudowire_failover::hand_over);
-    tasks.spawn(Task::essential("shared-networks"), members, shared_networks::sync_shared_networks);
     tasks.spawn(Task::optional("finalization"), members, finalization::run_countdown);
     tasks.spawn(Task::optional("drop-samples"), shared, local_diagnosis::sample_drops);
     tasks.spawn(Task::optional("bird-version"), members.backend(), reload::watch_bird);

@@ -4,5 +4,4 @@ pub(super) mod catch_up;
 pub mod coa;
 pub(super) mod disconnect;
 pub(super) mod reload;
-pub mod shared_networks;
 pub mod shutdown;

@@ -74,7 +74,6 @@ fn print_header(report: &StatusReport, output: &mut BufferedStdout) -> Result<()
     }
     output.line(format_args!("tunnels    {}", states(&report.tunnels)))?;
     output.line(format_args!("sessions   {}", states(&report.sessions)))?;
-    super::shared_networks::print_shared(&report.shared_networks, output)?;
     report.warnings.iter().try_for_each(|warning| output.line(format_args!("WARNING    {warning}")))
 }
 

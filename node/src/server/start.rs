@@ -282,7 +282,6 @@ impl RunningNode {
             tun_text,
             over_ip,
             finalization,
-            netmasks: Default::default(),
             filters: ArcSwap::from(filters),
             history: CallHistory::start_with_timeline(
                 common.clone(),

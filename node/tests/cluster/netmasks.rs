@@ -1,23 +1,20 @@
-//! Tests of a Framed-IP-Netmask that covers other subscribers. The cluster marks such a network as "shared",
-//! and no longer routes it to one session. The mock RADIUS server assigns the addresses that the user name
-//! lists.
+//! Tests of a Framed-IP-Netmask that covers other subscribers. The mock RADIUS server assigns the addresses that the
+//! user name lists.
 
 use holdfast::call::echo_request;
 use holdfast_lab::caller::ConnectedLac;
-use holdfast_management::api::{SessionInfo, StatusReport};
+use holdfast_management::api::SessionInfo;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;
 use serde::de::DeserializeOwned;
 
 use crate::fixture::{POOL, TestCluster, stop_all, text};
-use crate::members::finalize::run_previous_release;
 use crate::mock_radius::{MockRadius, SECRET};
 use crate::test_lac::connect_lac;
 
 const NETWORK: &str = "203.0.113.0/24";
 const ADA: &str = "ada+203.0.113.10/24";
-const BOB: &str = "bob+203.0.113.11/24";
 
 /// A LAC at node 1.
 struct Fixture<'a> {
@@ -26,13 +23,12 @@ struct Fixture<'a> {
     calls: u16,
 }
 
-fn configure(cluster: &TestCluster, joining: &[u8]) -> MockRadius {
+fn configure(cluster: &TestCluster) -> MockRadius {
     let radius = MockRadius::start(&cluster.address(0));
     let (address, port) = (radius.access.ip(), radius.access.port());
     for node in 1..=3 {
         let more = format!(
-            "join = {}\n[login]\n[[radius]]\naddress = '{address}'\nauth_port = {port}\nacct_port = 0\nsecret = '{SECRET}'\n",
-            joining.contains(&node)
+            "[login]\n[[radius]]\naddress = '{address}'\nauth_port = {port}\nacct_port = 0\nsecret = '{SECRET}'\n"
         );
         cluster.configure(node, &[1, 2, 3], POOL, &more);
     }
@@ -68,37 +64,9 @@ impl<'a> Fixture<'a> {
         call
     }
 
-    /// Makes the network shared: a second user in it logs in and hangs up.
-    fn make_shared(&mut self) {
-        let bob = self.dial(BOB, &[]);
-        assert!(self.run(&["clear-shared-network", NETWORK]).contains("still online"));
-        self.caller.hang_up(bob.get());
-        self.caller.until("the neighbour is gone", |_| {
-            (1..=3).all(|node| session(self.cluster, node, BOB).is_none())
-        });
-        self.until_listed(&[NETWORK]);
-    }
-
-    fn clear(&mut self) {
-        self.caller.until("the network is cleared", |_| {
-            self.cluster.holdfast(&["clear-shared-network", NETWORK, "--config", "2.toml"]).status.success()
-        });
-        self.until_listed(&[]);
-        self.until_routed(ADA, &[NETWORK]);
-    }
-
     fn until_routed(&mut self, user: &str, routes: &[&str]) {
         self.caller.until(&format!("{user} has {routes:?}"), |_| {
             (1..=3).all(|node| session(self.cluster, node, user).is_some_and(|it| it.routes == routes))
-        });
-    }
-
-    fn until_listed(&mut self, networks: &[&str]) {
-        self.caller.until(&format!("all nodes list {networks:?}"), |_| {
-            (1..=3).all(|node| {
-                query_json::<StatusReport>(self.cluster, node, "status")
-                    .is_some_and(|it| it.shared_networks == networks)
-            })
         });
     }
 
@@ -126,66 +94,44 @@ impl<'a> Fixture<'a> {
 }
 
 #[test]
-fn second_user_in_a_wide_subnet_withdraws_only_its_netmask_route() {
+fn wide_netmask_routes_nothing_by_default() {
     let cluster = TestCluster::new();
-    let _radius = configure(&cluster, &[]);
+    let _radius = configure(&cluster);
     let _daemons = cluster.start_three();
     let mut bed = Fixture::new(&cluster);
-    let ada = bed.dial(ADA, &[NETWORK]);
-    bed.until_counted(ada, |session| session.rx_packets);
-    assert!(bed.run(&["session", ADA]).contains(NETWORK));
-    assert!(bed.run(&["status"]).contains("set [login] netmask_routes"));
-    bed.make_shared();
+    let ada = bed.dial(ADA, &[]);
     bed.until_counted(ada, |session| session.drops);
-    assert!(bed.run(&["status"]).contains(&format!("not routed: {NETWORK}")));
-    bed.clear();
-
-    bed.dial("subnet+203.0.113.33/29", &["203.0.113.32/29"]);
-    bed.until_routed(ADA, &[]);
-    bed.dial("framed+203.0.113.50+route=203.0.113.0/24", &[NETWORK]);
-    bed.dial("both+203.0.113.51/24+route=203.0.113.0/24", &[NETWORK]);
-
-    bed.replace("[login]", "[login]\nnetmask_routes = 'narrow'");
     bed.dial("wide+198.51.100.1/27", &[]);
     bed.dial("narrow+198.51.100.33/28", &["198.51.100.32/28"]);
-    assert!(!bed.run(&["status"]).contains("netmask_routes"));
-    bed.replace("'narrow'", "'none'");
+    bed.dial("framed+203.0.113.50+route=203.0.113.0/24", &[NETWORK]);
+    bed.dial("both+203.0.113.51/24+route=203.0.113.0/24", &[NETWORK]);
+    bed.replace("[login]", "[login]\nnetmask_routes = 'none'");
     bed.dial("none+198.51.100.65/29", &[]);
-    bed.replace("'none'", "'all'");
-    bed.dial(BOB, &[NETWORK]);
-    bed.until_routed(ADA, &[NETWORK]);
 }
 
 #[test]
-fn subnet_stays_marked_shared_across_restarts_and_finalization() {
+fn stored_route_of_a_wide_netmask_follows_the_setting_through_reloads_and_restarts() {
+    const ALL: &str = "[login]\nnetmask_routes = 'all'";
     let cluster = TestCluster::new();
-    let _radius = configure(&cluster, &[2, 3]);
-    run_previous_release(&cluster);
-    let [first, second, third] = [1, 2, 3].map(|node| cluster.start(node));
-    cluster.retry_on_leader(1, &["add", "2"]);
-    cluster.retry_on_leader(1, &["add", "3"]);
+    let _radius = configure(&cluster);
+    let daemons = cluster.start_three();
     let mut bed = Fixture::new(&cluster);
+    bed.replace("[login]", ALL);
     let ada = bed.dial(ADA, &[NETWORK]);
-    bed.make_shared();
-    bed.clear();
-    bed.make_shared();
+    bed.until_counted(ada, |session| session.rx_packets);
 
-    // `forget` replaces the Raft log with a snapshot. Otherwise a restarted node could detect the shared
-    // network again from the log.
-    bed.run(&["forget", BOB, "--yes"]);
-    bed.caller.until("the snapshots are written", |_| {
-        (1..=3).all(|node| cluster.counter(node, "table_snapshots_total") > 0)
-    });
-    first.stop(Signal::SIGKILL);
-    cluster.until_all_groups_owned(2, &[2, 3]);
-    let first = cluster.start(1);
-    bed.until_listed(&[NETWORK]);
-
-    cluster.retry_on_leader(1, &["finalize"]);
-    bed.caller.until("the network is stored", |_| cluster.logs().contains("stored shared networks"));
-    stop_all([first, second, third], Signal::SIGKILL);
-    let _daemons = [1, 2, 3].map(|node| cluster.start(node));
-    bed.until_listed(&[NETWORK]);
+    let file = std::fs::read_to_string(cluster.path("1.toml")).unwrap();
+    std::fs::write(cluster.path("1.toml"), file.replace(ALL, "[login]")).unwrap();
+    let preview = bed.run(&["reload", "--dry-run"]);
+    assert!(preview.contains(NETWORK) && preview.contains("withdrawn"), "{preview}");
+    bed.replace(ALL, "[login]");
     bed.until_routed(ADA, &[]);
     bed.until_counted(ada, |session| session.drops);
+
+    stop_all(daemons, Signal::SIGKILL);
+    let _daemons = cluster.start_three();
+    bed.until_counted(ada, |session| session.drops);
+    bed.replace("[login]", ALL);
+    bed.until_routed(ADA, &[NETWORK]);
+    bed.until_counted(ada, |session| session.rx_packets);
 }

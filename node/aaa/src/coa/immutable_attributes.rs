@@ -11,8 +11,8 @@ use holdfast_config::radius_attributes::dictionary::{
 use holdfast_config::radius_attributes::{
     Action, AddressingAttribute as Kind, MppeAttribute, REPEATABLE_IN_COA, SessionAttribute,
 };
-use holdfast_config::{AddressSpace, NetmaskRoutes, PoolConfig};
-use holdfast_lns::rows::{grant_row, mppe, netmask};
+use holdfast_config::{AddressSpace, PoolConfig};
+use holdfast_lns::rows::{grant_row, mppe};
 use holdfast_lns::subscriber_profile::{PrefixAssignment, Route, SubscriberProfile};
 use holdfast_lns::{ipv6, rows};
 use ipnet::{Ipv4Net, Ipv6Net};
@@ -169,11 +169,7 @@ impl CurrentSession<'_> {
         let Ok(net) = Ipv4Net::with_netmask(address, mask) else {
             return AttributeComparison::Different;
         };
-        let would_be_routed = match self.space.config.login.netmask_routes {
-            Some(NetmaskRoutes::All) => true,
-            Some(NetmaskRoutes::None) => false,
-            Some(NetmaskRoutes::Narrow) | None => !netmask::is_wide(net),
-        };
+        let would_be_routed = self.space.config.login.routes_netmask(net);
         match () {
             // Accounting reports this mask for every session.
             () if mask == Ipv4Addr::BROADCAST => AttributeComparison::NoEffect,

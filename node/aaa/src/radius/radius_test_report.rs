@@ -185,8 +185,9 @@ fn granted(
         crate::bonding::check(config, &profile, false).map_err(|obstacle| obstacle.to_string())?;
         default_pools_and_families::apply_defaults(space, lac, &mut profile)
             .map_err(|error| error.to_string())?;
-        reserved_networks::check(&profile, &InfrastructureAddresses::in_space(space))
-            .map_err(|misfit| misfit.to_string())?;
+        let own = InfrastructureAddresses::in_space(space);
+        reserved_networks::route_netmask(space, &own, &mut profile);
+        reserved_networks::check(&profile, &own).map_err(|misfit| misfit.to_string())?;
     }
     let pool = |name: &Option<String>| {
         name.as_ref().map_or("default pool".to_owned(), |name| format!("pool {name}"))

@@ -51,9 +51,8 @@ section! {
         /// route per network.
         fixed_blocks: Vec<IpNet> = list().example("198.18.0.0/16, 2001:db8:8000::/33").default("").public(),
         /// Which [netmasks](routers.md#netmasks) from RADIUS (Framed-IP-Netmask) route their network
-        /// to the subscriber. `narrow` means /28 to /31. Without this key, a wider network is routed until
-        /// two users are online in it, and causes a warning. Framed-Route is not affected.
-        netmask_routes: Option<NetmaskRoutes> = value().optional("detected").since(13),
+        /// to the subscriber. `narrow` means /28 to /31. Framed-Route is not affected.
+        netmask_routes: Option<NetmaskRoutes> = value().optional("`\"narrow\"`").since(13),
         /// Maximum number of [unverified sessions](radius.md#unverified-sessions) in the cluster.
         max_unverified: usize = number(1..=10_000_000).default(100_000).since(17).public(),
         /// How many of the unverified sessions can come from rejected logins. The rest is kept for an outage.

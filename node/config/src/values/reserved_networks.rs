@@ -9,12 +9,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
-use holdfast_lns::rows::netmask;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, Route, SubscriberProfile};
 use ipnet::{IpNet, Ipv4Net};
 
 use crate::AddressSpace;
-use crate::{Config, NetmaskRoutes};
+use crate::Config;
 
 mod index;
 
@@ -206,10 +205,21 @@ pub fn fixed(profile: &SubscriberProfile) -> impl Iterator<Item = IpNet> {
     address.into_iter().chain(prefixes).chain(routes)
 }
 
+/// Turns a profile's Framed-IP-Netmask into its last route, or removes it.
+pub fn route_netmask(
+    space: AddressSpace<'_>,
+    own: &InfrastructureAddresses,
+    profile: &mut SubscriberProfile,
+) {
+    let route = profile.network.and_then(|network| route_of_netmask(space, own, network));
+    profile.network.take_if(|_| route.is_none());
+    profile.routes.extend(route);
+}
+
 /// Returns the route for a subscriber's Framed-IP-Netmask. There is none if the network overlaps a pool, or
 /// contains an entry of `[login] fixed_blocks` or an infrastructure address, because such a network does not
 /// belong to one subscriber. `[login] netmask_routes` may exclude further networks.
-pub fn route_of_netmask<'c>(
+fn route_of_netmask<'c>(
     space: impl Into<AddressSpace<'c>>,
     own: &InfrastructureAddresses,
     network: Ipv4Net,
@@ -218,13 +228,7 @@ pub fn route_of_netmask<'c>(
     let overlaps = |pool: &IpNet| pool.contains(&net) || net.contains(pool);
     let is_shared =
         space.networks().iter().any(overlaps) || space.fixed_blocks().iter().any(|block| net.contains(block));
-    let is_wanted = match space.config.login.netmask_routes {
-        // Shared networks are detected only in the default VRF.
-        None if space.vrf.is_some() => !netmask::is_wide(network),
-        Some(NetmaskRoutes::All) | None => true,
-        Some(NetmaskRoutes::Narrow) => !netmask::is_wide(network),
-        Some(NetmaskRoutes::None) => false,
-    };
+    let is_wanted = space.config.login.routes_netmask(network);
     (is_wanted && !is_shared && own.forbids(&net).is_none()).then_some(Route { net, metric: 0 })
 }
 

@@ -311,7 +311,6 @@ impl ControlPlaneState {
             (Limit::UnverifiedSessions, config.login.max_unverified),
             (Limit::RejectedSessions, config.login.max_rejected),
             (Limit::OutsideNetworks, NON_POOL_NETWORKS_MAX),
-            (Limit::SharedNetworks, holdfast_cluster::limits::SHARED_NETWORKS_MAX),
             (Limit::LinesPerAddress, holdfast_cluster::limits::LINES_PER_ADDRESS_MAX),
             (Limit::TableEntries, SESSIONS_MAX),
             (Limit::TunnelIds, u16::MAX.into()),

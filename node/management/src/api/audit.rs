@@ -141,7 +141,6 @@ pub(crate) fn log_request(operator: Option<OperatorIdentity>, request: &Request)
             ("gave online sessions the rates of their policies", String::new())
         }
         Request::Finalize => ("asked to finalize the upgrade", String::new()),
-        Request::ClearSharedNetwork { network } => ("asked to clear a shared network", network.to_string()),
         Request::Dismiss { subject, .. } => ("asked to dismiss a problem", subject.clone()),
         Request::Shutdown { .. } => ("stopped the node", String::new()),
         Request::Revoke { certificate, .. } => ("revoked a certificate", certificate.clone()),

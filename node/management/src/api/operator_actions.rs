@@ -48,9 +48,6 @@ impl OperatorAction {
                 Self::new("shutdown", "stopped the node and disconnected its sessions")
             }
             Request::Finalize => Self::new("finalize", "asked to finalize the upgrade"),
-            Request::ClearSharedNetwork { network } => {
-                Self::new("clear_shared_network", "cleared a shared network").about(network)
-            }
             Request::Dismiss { subject, .. } => Self::new("dismiss", "dismissed a problem").about(subject),
             Request::Revoke { certificate, node } => {
                 Self::new("revoke", "revoked a certificate").about(certificate).on(*node)

@@ -69,7 +69,6 @@ codes! {
     Unsupervised => "unsupervised", "No supervisor would restart the daemon.";
     Unwatched => "unwatched", "No watch process would withdraw the routes of a frozen daemon.";
     UnknownNames => "unknown_names", "RADIUS has named a policy, filter or pool that is not configured.";
-    WideNetmask => "wide_netmask", "A Framed-IP-Netmask wider than /28 is in use, and may cover the addresses of other subscribers.";
     UndecodableRows => "undecodable_rows", "The node does not serve some sessions, because it cannot decode their stored state.";
     CertificateExpires => "certificate_expires", "The node's cluster certificate expires within a month.";
     CertificateRevoked => "certificate_revoked", "The node's cluster certificate was revoked.";

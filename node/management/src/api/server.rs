@@ -156,16 +156,6 @@ pub trait ApiBackend: Send + Sync + 'static {
         order: ClusterOperation,
     ) -> impl Future<Output = Result<ClusterStatus, ApiError>> + Send;
 
-    /// Makes all members forget that several subscribers had addresses in this network, so that a
-    /// Framed-IP-Netmask routes it again.
-    fn clear_shared_network(
-        &self,
-        network: ipnet::Ipv4Net,
-    ) -> impl Future<Output = Result<(), ApiError>> + Send {
-        let text = format!("{network} was not cleared: this node is still starting; see \"holdfast status\"");
-        std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
-    }
-
     /// Lists the problems of the whole cluster, the newest first.
     fn problems(&self) -> impl Future<Output = Result<Vec<Condition>, ApiError>> + Send {
         let text = "this node is still starting; see \"holdfast status\"";
@@ -442,9 +432,6 @@ async fn handle_request<B: ApiBackend>(
             backend.cluster(order).await.map(|status| Reply::Cluster(Box::new(status)))
         }
         Request::Finalize => backend.finalize().await.map(Reply::Finalized),
-        Request::ClearSharedNetwork { network } => {
-            backend.clear_shared_network(network).await.map(|()| Reply::SharedNetworkCleared)
-        }
         Request::Revoke { certificate, node } => {
             backend.revoke(&certificate, node).await.map(|status| Reply::Cluster(Box::new(status)))
         }

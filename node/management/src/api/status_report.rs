@@ -36,8 +36,6 @@ pub struct StatusReport {
     /// For how many more seconds the node rides through the loss of its quorum. Absent if it is not riding through.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ride_through_remaining_seconds: Option<u64>,
-    /// IPv4 networks in which several users have their addresses, so that a Framed-IP-Netmask does not route them.
-    pub shared_networks: Vec<String>,
     /// State of the TUN interface towards the core network.
     pub tun: TunStatus,
     /// State of the XDP fast path, which forwards packets in the kernel. Absent if the fast path is not enabled.

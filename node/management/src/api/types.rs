@@ -141,12 +141,6 @@ pub enum Request {
     /// Finalizes an upgrade, which rules out a rollback. Also works on a standalone node. Answered by
     /// [`Reply::Finalized`].
     Finalize,
-    /// Makes all members forget that several subscribers had addresses in this network, so that a
-    /// Framed-IP-Netmask routes it again. Answered by [`Reply::SharedNetworkCleared`].
-    ClearSharedNetwork {
-        /// The network, as listed by `holdfast status`.
-        network: ipnet::Ipv4Net,
-    },
     /// Lists the problems of the whole cluster. Answered by one [`Reply::Problem`] each.
     Problems,
     /// Gets past events of the whole cluster. Answered by [`Reply::Timeline`], also without a quorum.
@@ -254,8 +248,6 @@ pub enum Reply {
     Verified { checks: Vec<super::VerifiedItem> },
     /// The response to [`Request::Finalize`].
     Finalized(super::Finalized),
-    /// The response to [`Request::ClearSharedNetwork`].
-    SharedNetworkCleared,
     /// One item of the response to [`Request::Problems`] or [`Request::Dismiss`].
     Problem(Box<super::Condition>),
     /// The response to [`Request::Timeline`].

@@ -59,7 +59,6 @@ pub(crate) fn update_limit_usage(shared: &NodeHandles) {
         (Limit::Tunnels, directory.tunnels()),
         (Limit::TunnelIds, directory.ids().used(shared.table.published().table_ms())),
         (Limit::OutsideNetworks, directory.outside()),
-        (Limit::SharedNetworks, crate::commands::shared_networks::withheld(shared).len()),
         (Limit::HalfOpen, half_open as usize),
         (Limit::SccrqWaiting, waiting),
         (Limit::TableWaiting, shared.table.waiting()),

@@ -15,7 +15,7 @@ use std::time::Duration;
 use holdfast_cluster::commands::Raise;
 use holdfast_cluster::limits::{
     AUTOMATIC_VERSION_MAX, COMMAND_VERSION, EXPIRY_FROM, MULTI_LINE_FROM, NAS_ATTRIBUTES_FROM, QUOTAS_FROM,
-    RIDE_THROUGH_FROM, ROUTE_TAGS_FROM, SHARED_NETWORKS_FROM, UNVERIFIED_FROM, VRFS_FROM,
+    RIDE_THROUGH_FROM, ROUTE_TAGS_FROM, UNVERIFIED_FROM, VRFS_FROM,
 };
 use holdfast_cluster::replica::{Replica, VersionCeiling};
 use holdfast_cluster::{NodeId, Verdict};
@@ -38,7 +38,7 @@ use crate::NodeBackend;
 const LOG_TARGET: &str = "holdfast::operator::finalization";
 
 /// The features that become available with a finalization, each with the table version that it needs.
-const FEATURES: [(&str, u32); 10] = [
+const FEATURES: [(&str, u32); 9] = [
     ("ride-through", RIDE_THROUGH_FROM),
     ("backup-lines", MULTI_LINE_FROM),
     ("bonding", MULTI_LINE_FROM),
@@ -46,7 +46,6 @@ const FEATURES: [(&str, u32); 10] = [
     ("vrfs", VRFS_FROM),
     ("route-tags", ROUTE_TAGS_FROM),
     ("unverified-sessions", UNVERIFIED_FROM),
-    ("stored-shared-networks", SHARED_NETWORKS_FROM),
     ("stored-expiry-dates", EXPIRY_FROM),
     ("stored-nas-attributes", NAS_ATTRIBUTES_FROM),
 ];

@@ -27,7 +27,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::commands::{reload, shared_networks};
+use crate::commands::reload;
 use crate::queries::{quality, status_warnings, why};
 use crate::{NodeBackend, support_facts};
 
@@ -63,8 +63,6 @@ pub enum MemberRequest {
     Status { counters: bool },
     WorstLines { lac: String },
     Finalization,
-    SharedNetworks,
-    ClearSharedNetwork(ipnet::Ipv4Net),
     SupportFacts(PersonalData),
     Reload { operator: String },
     ValidateFile,
@@ -218,9 +216,7 @@ impl MemberRpc {
             | MemberRequest::WorstLines { .. }
             | MemberRequest::Finalization
             | MemberRequest::AwaitsAnnouncement
-            | MemberRequest::Clock
-            | MemberRequest::SharedNetworks
-            | MemberRequest::ClearSharedNetwork(_) => QUERY_TIMEOUT,
+            | MemberRequest::Clock => QUERY_TIMEOUT,
             MemberRequest::ValidateFile | MemberRequest::ApplyFile(_) => RELOAD_STEP_TIMEOUT,
             MemberRequest::Reload { .. } | MemberRequest::Shutdown { .. } | MemberRequest::Verify => {
                 COMMAND_TIMEOUT
@@ -291,11 +287,6 @@ async fn handle_request(
             Ok(json!(support_facts::of_this_node(&backend, personal).await?))
         }
         MemberRequest::Finalization => Ok(json!(backend.process.finalization.report(&backend.shared).await)),
-        MemberRequest::SharedNetworks => Ok(json!(shared_networks::withheld(&backend.shared))),
-        MemberRequest::ClearSharedNetwork(network) => {
-            shared_networks::clear_here(&backend, network);
-            Ok(Value::Null)
-        }
         MemberRequest::Reload { .. } => Ok(json!(backend.reload().await?)),
         MemberRequest::ValidateFile => Ok(json!(reload::validate(&backend).await?)),
         MemberRequest::ApplyFile(file) => Ok(json!(backend.reload_validated(Some(file)).await?)),

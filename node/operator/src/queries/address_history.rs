@@ -38,7 +38,7 @@ pub(crate) fn find(
     let (published, now) = (shared.table.published(), clock::unix());
     let mut search = AddressHolderSearch::new(address.to_canonical(), at_unix_s, now.as_secs());
     for (ids @ (tunnel, _), row) in shared.directory.select(usize::MAX, |_, facts| facts.row.is_open()) {
-        let row = shared.directory.netmasks().effective(&row);
+        let row = shared.config.load().login.routed(&row);
         let mut record = CallRecord::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;
         record.vrf = shared.directory.vrfs().name(ids);

@@ -52,7 +52,7 @@ pub(crate) fn build(
         IpAddr::V4(_) => rows::is_ncp_open(row, Ncp::Ipcp),
         IpAddr::V6(_) => ipv6,
     });
-    let routed = ppp.and(facts.as_ref()).map(|facts| shared.directory.netmasks().effective(&facts.row));
+    let routed = ppp.and(facts.as_ref()).map(|facts| shared.config.load().login.routed(&facts.row));
     let routes = routed.iter().flat_map(|row| route_sync::framed_routes(row));
     let multi_line = shared.directory.customer_lines().multi_line(ids).cloned();
     SessionInfo {

@@ -143,7 +143,6 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(supervision_conditions(process))
         .chain(crate::background::conditions())
         .chain(undecodable_rows_condition(shared))
-        .chain(crate::commands::shared_networks::condition(shared))
         .chain(when(Code::UnknownNames, shared.engine.subscribers.unknown_names().warning()))
         .collect()
 }

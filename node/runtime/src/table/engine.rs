@@ -201,9 +201,6 @@ impl TableEngine {
         for node in self.replica.take_fenced() {
             self.forwarding.note_fenced(node);
         }
-        if self.forwarding.update_netmask_routes(self.replica.table()) {
-            return Ok(EngineStepResult::Progress);
-        }
         Ok(match self.answer_next() || self.replica.apply_next()? {
             true => EngineStepResult::Progress,
             false => EngineStepResult::Idle,
@@ -416,7 +413,7 @@ impl TableEngine {
             unverified: list.get().map(Box::new),
             tunnel,
             lac: lac.map(|lac| (lac.peer, lac.host_name)),
-            row: self.forwarding.directory().netmasks().effective(row),
+            row: self.forwarding.routed(row),
             reason,
             table_ms: table.now_ms(),
             elapsed_ms: table.elapsed_ms(),

@@ -10,7 +10,6 @@ pub mod implied_table;
 pub mod inter_node;
 pub mod ipsec_transport_node;
 pub(super) mod isolation_limit;
-mod netmask_routes;
 pub mod packet_path;
 pub mod path_mtu_lookup;
 mod rebuild;
@@ -201,6 +200,11 @@ impl ForwardingUpdater {
                 self.put_session((*tunnel, *session), &facts.row, &facts.extensions);
             }
         }
+    }
+
+    /// See [`holdfast_config::LoginConfig::routed`].
+    pub(super) fn routed(&self, row: &Arc<SessionRow>) -> Arc<SessionRow> {
+        self.config.load().login.routed(row)
     }
 
     /// Gives the tunnels of renamed `[[lac]]` sections their new profiles.

@@ -10,7 +10,6 @@ pub mod pseudowires;
 pub mod quotas;
 pub mod search_fields;
 pub mod session_counts;
-pub mod shared_network_detection;
 pub(super) mod tunnel_ids;
 pub(crate) mod undecodable;
 pub mod unverified;

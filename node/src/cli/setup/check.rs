@@ -19,7 +19,7 @@ use holdfast_service::human;
 use nix::unistd::{getegid, geteuid};
 use serde_json::json;
 
-use super::{file_ownership, mtu_check};
+use super::{file_ownership, lost_netmask_routes, mtu_check};
 use crate::cli::{CliError, output};
 
 /// Checks `file` together with the environment variables. Also checks the requirements on this host, unless
@@ -95,7 +95,10 @@ fn live_warnings(file: &Path, config: &Config) -> Vec<String> {
         Ok(Some(MemberReload { errors, changes, .. })) => {
             let refusal =
                 |error| format!("a reload would refuse this file, so do not restart with it either: {error}");
-            errors.iter().map(refusal).chain(changes.effects).collect()
+            let lost = lost_netmask_routes::warnings(config).unwrap_or_else(|error| {
+                vec![format!("the netmasks of the running node were not checked: {error}")]
+            });
+            errors.iter().map(refusal).chain(changes.effects).chain(lost).collect()
         }
         Ok(None) => Vec::new(),
         // The node runs an older release.

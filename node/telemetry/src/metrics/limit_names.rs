@@ -68,8 +68,6 @@ limits! {
         "Unverified sessions from rejected logins; further rejected logins get no session.";
     LinesPerAddress => "lines_per_address", "sessions",
         "Lines of one customer that share an address or prefix; further logins are rejected.";
-    SharedNetworks => "shared_networks", "networks",
-        "Networks that a Framed-IP-Netmask does not route, because several users share them; further ones are forgotten with their sessions.";
     OutsideNetworks => "outside_networks", "networks",
         "Fixed addresses and routes in use outside all pools and fixed_blocks; a login that would add another is rejected.";
     TableEntries => "table_entries", "sessions",

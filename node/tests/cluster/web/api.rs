@@ -277,10 +277,6 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
         operator.send("POST", "/api/v1/cluster/change", &drain.to_string()).status == 200
     });
     assert_eq!(survey.ask("operate", "POST /cluster/change", "", drain)["nodes"][2]["groups"], 0);
-    let (path, body) = ("/api/v1/shared-networks/clear", json!({ "network": "203.0.113.0/24" }));
-    let (client, _) = survey.check_access("operate", "POST /shared-networks/clear", path, &body);
-    let unknown = client.send("POST", path, &body.to_string());
-    assert!(unknown.status == 404 && unknown.text.contains("203.0.113.0/24"), "{unknown:?}");
     let (path, body) = ("/api/v1/problems/dismiss", json!({ "subject": "retired" }));
     let (client, _) = survey.check_access("operate", "POST /problems/dismiss", path, &body);
     assert_eq!(client.send("POST", path, &body.to_string()).status, 404);

@@ -27,7 +27,6 @@ pub(super) fn routes() -> ApiRouter {
         .routes(routes!(finalize))
         .routes(routes!(promote))
         .routes(routes!(revoke))
-        .routes(routes!(clear_shared_network))
         .routes(routes!(reload))
         .routes(routes!(reload_all))
         .routes(routes!(apply_rates))
@@ -225,27 +224,6 @@ async fn revoke(
     let node = it.node.map_or(NodeId::NONE, NodeId::new);
     let request = Request::Revoke { certificate: it.certificate.clone(), node };
     Ok(Json(web.recorded(&audit, request, web.backend().revoke(&it.certificate, node)).await?))
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct SharedNetwork {
-    /// One of `shared_networks` in the status, such as `203.0.113.0/24`.
-    #[schema(value_type = String)]
-    network: ipnet::Ipv4Net,
-}
-
-/// Let a Framed-IP-Netmask route a network again that several users have shared
-#[utoipa::path(post, path = "/shared-networks/clear", tag = "cluster", security(("token" = ["operate"])), request_body = SharedNetwork,
-    responses((status = 204, description = "The network is no longer listed.")))]
-async fn clear_shared_network(
-    web: WebStateExtractor,
-    audit: Audit,
-    Body(it): Body<SharedNetwork>,
-) -> Result<StatusCode> {
-    let request = Request::ClearSharedNetwork { network: it.network };
-    web.recorded(&audit, request, web.backend().clear_shared_network(it.network)).await?;
-    Ok(StatusCode::NO_CONTENT)
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -48,12 +48,6 @@ pub(super) async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Pa
             p.legend { (event_legend()) span.downloads { a href="/timeline" { "Show the timeline" } } }
         }
         @if let Some(cluster) = &cluster { (card("nodes", "Nodes", nodes(cluster))) }
-        @if !status.shared_networks.is_empty() {
-            (card("shared-networks", "Shared networks", html! {
-                p { "A Framed-IP-Netmask does not route these networks, because several users have addresses in them." }
-                p { (status.shared_networks.join(", ")) }
-            }))
-        }
         (card("lacs", "LACs", html! {
             (lacs::table_of(&lacs[..lacs.len().min(LACS_SHOWN)]))
             @if lacs.len() > LACS_SHOWN { p { a href="/lacs" { "All " (human::number(lacs.len() as u64)) " LACs" } } }

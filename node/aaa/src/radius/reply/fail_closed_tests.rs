@@ -4,6 +4,7 @@
 mod billing;
 mod quotas;
 
+use std::assert_matches;
 use std::path::Path;
 
 use holdfast_config::Config;
@@ -486,7 +487,7 @@ fn number_of_an_access_list_is_no_rate_unless_a_rate_attribute_says_so() {
         assert_eq!(rate("", id), Ok(bits), "{id}");
     }
     assert_eq!(
-        rate("[[rate_attribute]]\nname = 'Filter-Id'\ndirection = 'both'\nunit = 'kbit/s'", "2048"),
+        rate("[[rate_attribute]]\nname = 'Filter-Id'\ndirection = 'both'\nunit = 1000", "2048"),
         Ok(2_048_000)
     );
 }

@@ -10,17 +10,14 @@ use holdfast_config::AddressSpace;
 use holdfast_config::values::reserved_networks::{
     self, AssignmentError, InfrastructureAddresses, NON_POOL_NETWORKS_MAX,
 };
-use holdfast_lns::rows::netmask;
 use holdfast_lns::session::LoginDenial;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::{Counter, Limit};
-use holdfast_telemetry::{names, throttled};
+use holdfast_telemetry::names;
 
 use super::sessions_per_user::{count_rejection, denial, other_sessions};
 use crate::engine::ControlPlaneState;
-
-const LOG_TARGET: &str = "holdfast::actors::claims";
 
 /// Checks the profile. The network of a Framed-IP-Netmask becomes a route if it can belong exclusively to this
 /// subscriber.
@@ -74,38 +71,12 @@ fn check_networks(
             own = own.and(local.ip(), "the local address of the tunnel");
         }
     }
-    route_netmask(shared, space, &own, profile);
+    reserved_networks::route_netmask(space, &own, profile);
     reserved_networks::check(profile, &own)?;
     if shared.directory.outside() >= NON_POOL_NETWORKS_MAX && has_outside_network(space, profile) {
         return Err(AssignmentError::Outside);
     }
     Ok(())
-}
-
-/// Turns a Framed-IP-Netmask into a route. A network that is known to contain several users is not stored
-/// with the session, so that members of an older release do not route it either.
-fn route_netmask(
-    shared: &ControlPlaneState,
-    space: AddressSpace<'_>,
-    own: &InfrastructureAddresses,
-    profile: &mut SubscriberProfile,
-) {
-    let Some(network) = profile.network.take() else {
-        return;
-    };
-    let Some(route) = reserved_networks::route_of_netmask(space, own, network) else {
-        return;
-    };
-    if space.config.login.netmask_routes.is_none() && netmask::is_wide(network) {
-        if shared.directory.netmasks().is_withheld(network) {
-            return;
-        }
-        throttled!(warn, target: LOG_TARGET, %network, "RADIUS sent a Framed-IP-Netmask wider than /28, which routes the whole network to one \
-            subscriber until a second user is online in it; set [login] netmask_routes");
-    }
-    // In a VRF, the route is stored like a Framed-Route, which a shared network of the default VRF cannot withdraw.
-    profile.network = space.vrf.is_none().then_some(network);
-    profile.routes.push(route);
 }
 
 fn has_outside_network(space: AddressSpace<'_>, profile: &SubscriberProfile) -> bool {

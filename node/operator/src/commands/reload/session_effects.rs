@@ -69,6 +69,15 @@ impl Comparison<'_> {
     fn session(&mut self, session: &SessionIndexEntry, lacs: [&str; 2]) {
         let (old, new, row) = (self.old, self.new, &*session.row);
         self.accounting(row);
+        match [old, new].map(|config| config.login.withheld_network(row)) {
+            [None, Some(network)] => {
+                self.note(format_args!("netmask {network}"), "the route is withdrawn at once")
+            }
+            [Some(network), None] => {
+                self.note(format_args!("netmask {network}"), "the network is routed at once")
+            }
+            _ => {}
+        }
         match SessionKind::of(row) {
             SessionKind::Site(site) => match new.site(&site.name) {
                 None => self.note("site", "ended, because the section is gone"),

@@ -38,14 +38,10 @@ impl ForwardingUpdater {
             self.put_tunnel(id, tunnel.row());
         }
         table.outbox().for_each(|record| self.directory.nas().put_record(table, record.sequence));
-        // Do this before loading the sessions, so that a network known to hold several users is not routed to
-        // one of them even for a moment.
-        while self.update_netmask_routes(table) {}
         self.dataplane.begin_load();
         self.put_sessions(table);
         panics::note_rebuild(None);
         self.dataplane.finish_load();
-        while self.update_netmask_routes(table) {}
     }
 
     /// Rebuilds all state after a snapshot has replaced the table.
@@ -125,7 +121,7 @@ impl ForwardingUpdater {
                         if !self.has_other_vrf(ids) && self.directory.share_row(ids, row, list) =>
                     {
                         let vrf = self.directory.vrfs().id(ids);
-                        let (row, line) = (self.directory.netmasks().effective(row), LineState::of(list));
+                        let (row, line) = (self.routed(row), LineState::of(list));
                         self.directory.customer_lines().put(ids, vrf, &row, &line);
                         self.routes.set_row(vrf, ids, Some((&row, line.preference())));
                     }

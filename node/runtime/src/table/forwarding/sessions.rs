@@ -58,8 +58,7 @@ impl ForwardingUpdater {
         }
         let line = LineState::of(list);
         let before = before.as_ref();
-        self.track_netmask(ids, before.map(|before| &*before.row), Some((row, &line)));
-        let row = &self.directory.netmasks().effective(row);
+        let row = &self.routed(row);
         let filters = self.update_filters(before.map(|before| &*before.row), Some(row));
         self.update_addressing(ids, before, (row, &line), is_served);
         if !is_served {
@@ -176,7 +175,6 @@ impl ForwardingUpdater {
         let facts = self.directory.remove_session(ids);
         if let Some(facts) = &facts {
             self.pass_on_shared_addresses(ids, vrf, &facts.row);
-            self.track_netmask(ids, Some(&facts.row), None);
             self.directory.retain_ended_counters(facts, self.applied);
             if let Some(lac) = self.directory.tunnel(tunnel) {
                 self.directory.ended().push(lac, facts);

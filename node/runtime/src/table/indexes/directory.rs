@@ -49,7 +49,6 @@ use crate::table::indexes::customer_lines::CustomerLines;
 use crate::table::indexes::pseudowires::PseudowireIndex;
 use crate::table::indexes::quotas::QuotaIndex;
 use crate::table::indexes::session_counts::SessionCounts;
-use crate::table::indexes::shared_network_detection::NetmaskIndex;
 use crate::table::indexes::tunnel_ids::TunnelIdAllocator;
 use crate::table::indexes::undecodable::UndecodableRows;
 use crate::table::indexes::users::UserIndex;
@@ -210,7 +209,6 @@ pub struct TunnelSessionIndex {
     pseudowires: PseudowireIndex,
     aggregates: AggregateState,
     ended: EndedSessionQueue,
-    netmasks: Mutex<NetmaskIndex>,
     customer_lines: Mutex<CustomerLines>,
     undecodable: UndecodableRows,
     quotas: QuotaIndex,
@@ -388,12 +386,6 @@ impl TunnelSessionIndex {
     /// The Ethernet pseudowires.
     pub fn circuits(&self) -> &PseudowireIndex {
         &self.pseudowires
-    }
-
-    /// The networks that Framed-IP-Netmasks would route, and which of them several users share. The table's
-    /// thread needs this lock for every session.
-    pub fn netmasks(&self) -> MutexGuard<'_, NetmaskIndex> {
-        self.netmasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The sessions that have a network in common. The table's thread needs this lock for every session. Take no other

@@ -25,7 +25,6 @@ const LABELS: &str = "status.counters.labels";
 #[rustfmt::skip]
 const FIELDS: &[(&str, Rule, &str)] = &[
     ("status", Public, "version node data_dir listen"),
-    ("status", Personal, "shared_networks"),
     ("status.table", Public, "role"),
     ("status.table.failure", Public, "cause command"),
     ("status.finalization", Public, "reason waiting_features"),
@@ -93,7 +92,7 @@ pub(crate) const PROBLEMS: &[(Rule, Rule, &str)] = &[
     (Public, Public, "member_unresponsive member_no_route member_disk_full member_unhealthy member_frozen"),
     (Public, Public, "member_no_udp member_disagrees table_version_held failure_timeout drain_undone"),
     (Public, PersonalAddresses, "no_tun vrf_down no_route_to_lacs no_route_to_core not_announced ipsec"),
-    (Personal, PersonalText, "trunk_down unknown_names wide_netmask lac_silent lac_loss"),
+    (Personal, PersonalText, "trunk_down unknown_names lac_silent lac_loss"),
     (Public, Public, "mass_redial rebalance_incomplete test_account_fails unverified_sessions"),
     (Public, PersonalText, "record_unanswered"),
     (Public, Foreign, "logins_unanswered logins_rejected"),

@@ -45,7 +45,6 @@ fn text_that_can_quote_a_secret_is_never_shown() {
 #[test]
 fn personal_data_in_warnings_and_labels_is_shown_only_on_request() {
     let report = json!({
-        "shared_networks": ["192.0.2.8/29"],
         "counters": [{"labels": {"name": "policy-of-ada"}}],
         "conditions": [
             ConditionCode::Ipsec.with("the IPsec SA with 192.0.2.1:4500 is not used"),
@@ -53,7 +52,7 @@ fn personal_data_in_warnings_and_labels_is_shown_only_on_request() {
             ConditionCode::UnknownNames.with("filter-of-bob"),
         ],
     });
-    for value in ["192.0.2.8", "of-ada", "192.0.2.1", "laptop", "192.0.2.2", "of-bob"] {
+    for value in ["of-ada", "192.0.2.1", "laptop", "192.0.2.2", "of-bob"] {
         assert!(status(&report, Included).contains(value), "{value}");
         assert!(!status(&report, Withheld).contains(value), "{value}");
     }
