@@ -42,7 +42,7 @@ pub(crate) const REQUEST_QUEUE_CAPACITY: usize = 8_192;
 const REPLY_QUEUE_CAPACITY: usize = 1_024;
 
 /// The outcome of a RADIUS request.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum RadiusOutcome {
     /// A reply that was verified.
     Reply {

@@ -13,11 +13,14 @@ use holdfast_aaa::radius::client::{AuthOrAccounting, RadiusRequest, Settings};
 use holdfast_aaa::radius::radius_test_report::{self, GrantedSettings, Report, Verdict};
 use holdfast_aaa::radius::rates_and_filters::AttributeContext;
 use holdfast_aaa::radius::reply::AccessRequestInfo;
+use holdfast_aaa::radius::reply::OwnEndpoints;
 use holdfast_aaa::radius::request::{NasIdentity, ReportedSessionInfo, RequestContent};
 use holdfast_aaa::{LocalUsers, Policies};
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{Config, LocalUse, STANDARD_FILE};
 use holdfast_io::clock;
+use holdfast_io::netlink::Netlink;
+use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
 use holdfast_ppp::auth::ms_chap;
 use holdfast_ppp::{AuthRequest, Credential, Secret};
 use holdfast_protocol::TunnelId;
@@ -125,6 +128,7 @@ pub(super) fn run(args: &RadiusArgs) -> Result<(), CliError> {
         ms_chap: test.auth == AuthMethodArg::Mschapv2,
         group: &group,
         passes_on: config.aaa.forward,
+        this_lns: &ThisLns(&config),
         context: AttributeContext {
             policies: &Policies::of(&config),
             settings: &config.aaa.attributes,
@@ -144,6 +148,18 @@ pub(super) fn run(args: &RadiusArgs) -> Result<(), CliError> {
             report.reason
         )))),
         Verdict::Accepted | Verdict::Switched => Ok(()),
+    }
+}
+
+/// Recognizes this LNS as a node does, apart from the address that a LAC has dialled.
+#[derive(Debug)]
+struct ThisLns<'c>(&'c Config);
+
+impl OwnEndpoints for ThisLns<'_> {
+    fn has(&self, endpoint: &LnsAddressOrHostname) -> bool {
+        let host = Netlink::open().and_then(|mut netlink| netlink.own_networks()).unwrap_or_default();
+        let resolved = endpoint.host().and_then(|name| (&**name, endpoint.port()).to_socket_addrs().ok());
+        resolved.into_iter().flatten().chain(endpoint.address()).any(|it| self.0.is_own_endpoint(it, &host))
     }
 }
 

@@ -12,8 +12,11 @@ pub mod routes;
 mod switching;
 mod timeouts;
 
+use std::net::SocketAddr;
+
 use holdfast_config::radius_attributes::dictionary::{Code, FRAMED_PROTOCOL_PPP, attribute, service_type};
 use holdfast_config::radius_attributes::{Action, SessionAttribute};
+use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 
 use self::addresses_dns_and_mtu::AddressAttributeReader;
@@ -52,8 +55,21 @@ pub struct AccessRequestInfo<'a> {
     pub group: &'a str,
     /// Whether the reply may switch the session to another LNS.
     pub passes_on: bool,
+    /// Recognizes the endpoints that lead here.
+    pub this_lns: &'a dyn OwnEndpoints,
     /// The configuration for interpreting attributes.
     pub context: AttributeContext<'a>,
+}
+
+/// Tells whether a tunnel endpoint in a reply is this LNS.
+pub trait OwnEndpoints: std::fmt::Debug {
+    fn has(&self, endpoint: &LnsAddressOrHostname) -> bool;
+}
+
+impl<const N: usize> OwnEndpoints for [SocketAddr; N] {
+    fn has(&self, endpoint: &LnsAddressOrHostname) -> bool {
+        endpoint.address().is_some_and(|address| self.contains(&address))
+    }
 }
 
 /// The interpreted reply to an Access-Request.
@@ -112,7 +128,7 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
     let mut findings: Vec<AttributeResult<'a>> = items(packet).into_iter().map(finding).collect();
     let mut profile = SubscriberProfile {
         user: request.user.to_owned(),
-        next: switching::read(&mut findings, request.passes_on),
+        next: switching::read(&mut findings, request),
         ..SubscriberProfile::default()
     };
     profile.identity.server_group = request.group.to_owned();

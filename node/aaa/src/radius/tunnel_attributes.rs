@@ -42,10 +42,18 @@ const UNREADABLE_PASSWORD: &str = "must be encrypted with the RADIUS secret (RFC
 /// An unusable attribute: its index, and a description of the expected value.
 pub(crate) type InvalidAttribute = (usize, &'static str);
 
-/// Returns the usable LNSs in order of preference, and the unusable attributes.
-pub(super) fn read<'a>(
-    attributes: impl Iterator<Item = Attribute<'a>>,
-) -> (Vec<NextLns>, Vec<InvalidAttribute>) {
+/// What the tunnel attributes of a reply say.
+pub(super) struct NamedTunnels {
+    /// The usable LNSs in order of preference.
+    pub next: Vec<NextLns>,
+    pub wrong: Vec<InvalidAttribute>,
+    /// All valid endpoints, also those of unusable tunnels.
+    pub endpoints: Vec<LnsAddressOrHostname>,
+    /// The index of the last attribute that lists endpoints, whether they are valid or not.
+    pub last_endpoints: Option<usize>,
+}
+
+pub(super) fn read<'a>(attributes: impl Iterator<Item = Attribute<'a>>) -> NamedTunnels {
     let mut reply = TunnelCollector::default();
     for (position, a) in attributes.enumerate() {
         reply.index = position;
@@ -93,7 +101,7 @@ struct TunnelCollector {
     invalid: Vec<InvalidAttribute>,
     /// The index of the attribute that is being read, and of the last one with endpoints.
     index: usize,
-    last_endpoints: usize,
+    last_endpoints: Option<usize>,
 }
 
 impl TunnelCollector {
@@ -157,7 +165,7 @@ impl TunnelCollector {
                 endpoints.extend(endpoint.map(|endpoint| (group, endpoint)));
             }
         }
-        self.last_endpoints = self.index;
+        self.last_endpoints = Some(self.index);
         self.tag_group(tag).endpoints.push(endpoints);
     }
 
@@ -197,7 +205,9 @@ impl TunnelCollector {
         value
     }
 
-    fn finish(mut self) -> (Vec<NextLns>, Vec<InvalidAttribute>) {
+    fn finish(mut self) -> NamedTunnels {
+        let lists = self.tags.values().flat_map(|tagged| &tagged.endpoints);
+        let endpoints = lists.flatten().map(|(_, endpoint)| endpoint.clone()).collect();
         let defaults = self.tags.remove(&UNTAGGED).unwrap_or_default();
         // Untagged endpoints are separate tunnels, unless a tag without endpoints supplies their settings.
         let takes_endpoints =
@@ -210,7 +220,7 @@ impl TunnelCollector {
         for next in all {
             if found.len() == LNS_MAX {
                 self.invalid.push((
-                    self.last_endpoints,
+                    self.last_endpoints.expect("an attribute has listed them"),
                     "names more than 32 LNSs; the least preferred ones are not used",
                 ));
                 break;
@@ -219,7 +229,7 @@ impl TunnelCollector {
                 found.push(next);
             }
         }
-        (found, self.invalid)
+        NamedTunnels { next: found, wrong: self.invalid, endpoints, last_endpoints: self.last_endpoints }
     }
 }
 

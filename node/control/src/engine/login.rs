@@ -8,6 +8,7 @@ pub(super) mod failed_logins;
 pub mod ignored_attribute_log;
 pub(crate) mod ipv6_prefixes;
 pub(super) mod mppe;
+mod own_endpoints;
 pub(crate) mod profile_and_network_checks;
 pub(super) mod renegotiation;
 mod route_tags;

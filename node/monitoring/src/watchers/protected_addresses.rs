@@ -108,6 +108,7 @@ async fn run(
         let polled = query_kernel(&lacs).await;
         note_failure(&polled, &mut is_failing, &common.metrics);
         host = polled.unwrap_or(host);
+        common.directory.host_networks.store(Arc::new(host.own.iter().copied().collect()));
         let config = common.config.load_full();
         let local_nets = host_and_router_networks(&config, &host, &routing.load());
         if let Some(members) = &common.members {

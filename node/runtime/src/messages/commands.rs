@@ -136,7 +136,7 @@ impl SessionCommand {
 }
 
 /// The result of an Access-Request.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct AccessRequestResult {
     /// Identifies the login attempt that sent the request.
     pub question: u64,

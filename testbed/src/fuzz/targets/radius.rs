@@ -18,6 +18,7 @@ pub(super) fn run(received: &[u8]) {
         ms_chap: false,
         group: "main",
         passes_on: true,
+        this_lns: &[],
         context: Default::default(),
     };
     let _ = reply::read(&packet, &info);

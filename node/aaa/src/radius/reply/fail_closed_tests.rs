@@ -83,6 +83,7 @@ fn login_with(stores_quotas: bool, more: &str, attributes: &[RawAttribute<'_>]) 
         ms_chap: false,
         group: "main",
         passes_on: config.aaa.forward,
+        this_lns: &[std::net::SocketAddr::from(([198, 51, 100, 99], 1701))],
         context: AttributeContext {
             policies: &policies,
             settings: &config.aaa.attributes,
@@ -490,4 +491,28 @@ fn number_of_an_access_list_is_no_rate_unless_a_rate_attribute_says_so() {
         rate("[[rate_attribute]]\nname = 'Filter-Id'\ndirection = 'both'\nunit = 1000", "2048"),
         Ok(2_048_000)
     );
+}
+
+#[test]
+fn reply_with_endpoints_is_served_here_only_if_one_is_this_lns() {
+    for (endpoints, is_local) in [
+        ("198.51.100.99", true),
+        ("198.51.100.1,198.51.100.2/198.51.100.99:1701", true),
+        ("198.51.100.1", false),
+        ("198.51.100.99:1702", false),
+        ("?", false),
+    ] {
+        let pair = format!("vpdn:ip-addresses={endpoints}");
+        for attribute in [(0, 67, endpoints.as_bytes()), cisco_av_pair(&pair)] {
+            for settings in ["", FORWARD] {
+                let profile = login(settings, &[attribute]).profile;
+                assert_eq!(
+                    profile.is_ok_and(|it| it.next.is_empty()),
+                    is_local,
+                    "{endpoints} with {settings:?}"
+                );
+            }
+        }
+    }
+    assert_matches!(login("", &[(0, 67, b"198.51.100.1")]).profile, Err(why) if why.contains("[aaa] forward"));
 }

@@ -1,29 +1,43 @@
 //! Decides whether an Access-Accept switches the session to another LNS.
 //!
 //! A server that names an LNS often accepts the whole realm without checking the password, since that LNS will. So a
-//! reply that asks for tunnelling in any form is switched or rejected, and never served locally (RFC 2868 §3.1).
+//! reply that names only other LNSs is switched or rejected, and never served locally (RFC 2868 §3.1). One that names
+//! this LNS is meant for the carrier's LAC.
 
 use holdfast_config::radius_attributes::Action;
 use holdfast_lns::subscriber_profile::NextLns;
 
+use super::AccessRequestInfo;
 use crate::radius::attribute_results::{AttributeResult, Outcome};
-use crate::radius::tunnel_attributes::{self, VPDN_KEYS};
+use crate::radius::tunnel_attributes::{self, NamedTunnels, VPDN_KEYS};
 
-const SWITCHING_DISABLED: &str = "[aaa] forward is false, so the session is served locally";
+const SWITCHING_DISABLED: &str =
+    "the reply names no LNS and [aaa] forward is false, so the session is served locally";
+const THIS_LNS: &str = "the reply names this LNS, so the session is served locally";
+const OTHER_LNS: &str = "names no address of this LNS, and [aaa] forward is false";
 const NO_LNS: &str = "asks for tunnel switching, but the reply names no usable L2TP endpoint";
 const NOT_READ: &str = "tunnel switching does not use this attribute";
 
 /// Returns the next LNSs to try, if any, and sets the outcome of all tunnel attributes.
-pub(super) fn read(findings: &mut [AttributeResult<'_>], may_switch: bool) -> Vec<NextLns> {
+pub(super) fn read(findings: &mut [AttributeResult<'_>], request: &AccessRequestInfo<'_>) -> Vec<NextLns> {
     let is_about_tunnels = |finding: &&mut AttributeResult<'_>| {
         matches!(finding.item.action, Action::Tunnel { .. }) && finding.outcome == Outcome::Applied
     };
     let mut findings: Vec<_> = findings.iter_mut().filter(is_about_tunnels).collect();
-    if !may_switch {
-        findings.iter_mut().for_each(|finding| finding.outcome = Outcome::Ignored(SWITCHING_DISABLED));
+    if findings.is_empty() {
         return Vec::new();
     }
-    let (next, wrong) = tunnel_attributes::read(findings.iter().map(|finding| finding.item.whole));
+    let NamedTunnels { next, wrong, endpoints, last_endpoints } =
+        tunnel_attributes::read(findings.iter().map(|finding| finding.item.whole));
+    let is_local = endpoints.iter().any(|endpoint| request.this_lns.has(endpoint));
+    if is_local || !request.passes_on {
+        let why = if is_local { THIS_LNS } else { SWITCHING_DISABLED };
+        match last_endpoints.filter(|_| !is_local) {
+            Some(index) => findings[index].outcome = Outcome::Rejected(OTHER_LNS),
+            None => findings.iter_mut().for_each(|finding| finding.outcome = Outcome::Ignored(why)),
+        }
+        return Vec::new();
+    }
     for (index, why) in &wrong {
         findings[*index].outcome = match next.is_empty() {
             true => Outcome::Rejected(why),

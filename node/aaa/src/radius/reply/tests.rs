@@ -22,6 +22,7 @@ fn request_info() -> AccessRequestInfo<'static> {
         ms_chap: false,
         group: "main",
         passes_on: true,
+        this_lns: &[],
         context: AttributeContext { policies: &POLICIES, ..AttributeContext::default() },
     }
 }

@@ -25,6 +25,7 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 use tracing::span::EnteredSpan;
 
+use super::own_endpoints::EndpointCheck;
 use super::{authorization, ignored_attribute_log};
 use crate::engine::{ControlPlaneState, Output, ShardContext};
 use radius_reject_messages::{FAILED, denial_for_reject, denial_for_request_error, no_answer, unavailable};
@@ -91,17 +92,19 @@ pub(crate) fn begin(
     None
 }
 
-/// Turns the RADIUS answer for a pending login into a decision.
+/// Turns the RADIUS answer for a pending login into a decision. If it `may_wait`, returns `None` while the DNS name of a
+/// tunnel endpoint is being resolved.
 pub(crate) fn finish(
-    shared: &ControlPlaneState,
+    shard: &ShardContext,
     ids: SessionIds,
     answered: &AccessRequestResult,
+    may_wait: bool,
     span: impl Fn() -> EnteredSpan,
-) -> Result<AuthorizedLogin, LoginDenial> {
-    let request = &answered.request;
-    match &answered.answer {
+) -> Option<Result<AuthorizedLogin, LoginDenial>> {
+    let (shared, request) = (&*shard.shared, &answered.request);
+    Some(match &answered.answer {
         RadiusOutcome::Reply { group, server, octets } => {
-            on_reply(shared, ids, request, (group, server), octets, span)
+            on_reply(shard, ids, request, (group, server, octets), may_wait, span)?
         }
         // The servers are alive, so they decide, and the local users are no fallback.
         RadiusOutcome::None(RadiusFailure::Shed) => Err(unavailable(shared, RadiusFailure::Shed)),
@@ -115,17 +118,18 @@ pub(crate) fn finish(
             })
         }
         RadiusOutcome::None(why) => Err(unavailable(shared, *why)),
-    }
+    })
 }
 
 fn on_reply(
-    shared: &ControlPlaneState,
+    shard: &ShardContext,
     ids: SessionIds,
     request: &AuthRequest,
-    (group, server): (&str, &str),
-    octets: &[u8],
+    (group, server, octets): (&str, &str, &[u8]),
+    may_wait: bool,
     span: impl Fn() -> EnteredSpan,
-) -> Result<AuthorizedLogin, LoginDenial> {
+) -> Option<Result<AuthorizedLogin, LoginDenial>> {
+    let (shared, endpoints) = (&*shard.shared, EndpointCheck::new(shard, ids.0));
     let cached = is_planted(Bug::AcceptRemembered).then(|| first_value(&request.name, octets));
     let packet = Packet::parse(cached.as_deref().unwrap_or(octets)).expect("the client has parsed it");
     let user = names::text(&request.name);
@@ -136,6 +140,7 @@ fn on_reply(
         ms_chap: matches!(request.credential, Credential::MsChapV2 { .. }),
         group,
         passes_on: config.aaa.forward,
+        this_lns: &endpoints,
         context: AttributeContext {
             policies: &policies,
             settings: &config.aaa.attributes,
@@ -144,6 +149,9 @@ fn on_reply(
         },
     };
     let mut reading = reply::read(&packet, &info);
+    if may_wait && endpoints.is_undecided(info.passes_on) {
+        return None;
+    }
     if let LoginDecision::Accept(profile) = &mut reading.decision
         && config.accounting.authenticated_name == Some(true)
         && packet.first(attribute::USER_NAME).is_none()
@@ -155,7 +163,7 @@ fn on_reply(
         let _span = span();
         ignored_attribute_log::report(shared, &reading.findings, &request.name, server);
     }
-    match reading.decision {
+    Some(match reading.decision {
         LoginDecision::Accept(profile) if !profile.next.is_empty() => {
             Ok(AuthorizedLogin::elsewhere(*profile))
         }
@@ -177,7 +185,7 @@ fn on_reply(
             ignored_attribute_log::count_unknown_name(shared, &unknown.0);
             Err(LoginDenial::new("Service not available", Why::Misconfigured, why))
         }
-    }
+    })
 }
 
 /// The RADIUS client's token for a session's Access-Request. Other requests have higher tokens.

@@ -44,6 +44,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 /// After this wait for RADIUS, a login counts towards an outage. Its call may last much longer.
 const OUTAGE_AFTER: Duration = CHECK_INTERVAL.saturating_mul(6);
+/// How often, and for how long, a login looks for the result of a DNS lookup.
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(50);
+const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// A login that is not decided yet.
 #[derive(Debug)]
@@ -66,6 +69,12 @@ enum LoginState {
         _wanted: Arc<()>,
         candidate: Option<Candidate>,
     },
+    /// The reply names a tunnel endpoint whose addresses are not known yet.
+    Resolving {
+        answered: Box<AccessRequestResult>,
+        candidate: Option<Candidate>,
+        waited: Duration,
+    },
     Rejected(Box<HeldReject>),
 }
 
@@ -87,10 +96,10 @@ impl SessionEngine {
             });
         }
         let state = self.login.as_ref().map(|login| &login.state);
-        Some(
-            self.core()?
-                .progress(matches!(state, Some(LoginState::AtRadius { .. } | LoginState::Rejected(_)))),
-        )
+        Some(self.core()?.progress(matches!(
+            state,
+            Some(LoginState::AtRadius { .. } | LoginState::Resolving { .. } | LoginState::Rejected(_))
+        )))
     }
 
     pub(super) fn authenticate(&mut self, serial: u32, request: Box<AuthRequest>) {
@@ -125,6 +134,9 @@ impl SessionEngine {
             LoginState::Settling(request, mut settling) => {
                 let next = settling.poll();
                 self.continue_earlier_check((number, serial), request, settling, next);
+            }
+            LoginState::Resolving { answered, candidate, waited } => {
+                self.decide_by_answer(serial, &answered, candidate, waited + LOOKUP_INTERVAL)
             }
             LoginState::Rejected(held) => match self.decide_held_reject(&held) {
                 Some(decision) => self.apply_decision(serial, decision),
@@ -197,7 +209,7 @@ impl SessionEngine {
                 Some(candidate) if is_shed && self.is_in_outage(&candidate) => {
                     self.decide_in_outage((login.number, login.serial), candidate)
                 }
-                candidate => self.decide_by_answer(login.serial, answered, candidate),
+                candidate => self.decide_by_answer(login.serial, answered, candidate, Duration::ZERO),
             }
         }
     }
@@ -206,7 +218,7 @@ impl SessionEngine {
     fn decide_in_outage(&mut self, (number, serial): (u64, u32), candidate: Candidate) {
         let answer = RadiusOutcome::None(RadiusFailure::Silence);
         let answered = AccessRequestResult { question: number, request: candidate.request.clone(), answer };
-        self.decide_by_answer(serial, &answered, Some(candidate));
+        self.decide_by_answer(serial, &answered, Some(candidate), Duration::ZERO);
     }
 
     fn decide_by_answer(
@@ -214,12 +226,21 @@ impl SessionEngine {
         serial: u32,
         answered: &AccessRequestResult,
         candidate: Option<Candidate>,
+        waited: Duration,
     ) {
         self.shard.set_setup_check(self.ids(), StuckSetupCheck::Radius(answered.question), None);
         if self.core().is_some_and(Session::is_radius_overdue) {
             self.run(|core, _| core.set_radius_overdue(None));
         }
-        let mut decision = authentication::finish(&self.shard.shared, self.ids(), answered, || self.span());
+        let may_wait = waited < LOOKUP_WAIT_MAX;
+        let Some(mut decision) =
+            authentication::finish(&self.shard, self.ids(), answered, may_wait, || self.span())
+        else {
+            // Other calls need the place in the setup window.
+            self.shard.starts.borrow_mut().finish(self.ids());
+            let state = LoginState::Resolving { answered: Box::new(answered.clone()), candidate, waited };
+            return self.wait((answered.question, serial), state, LOOKUP_INTERVAL);
+        };
         if let Ok(grant) = &mut decision {
             self.set_quota_base(&mut grant.profile);
             self.make_expiry_storable(&mut grant.profile);

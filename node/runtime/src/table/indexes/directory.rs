@@ -209,6 +209,8 @@ pub struct TunnelSessionIndex {
     pseudowires: PseudowireIndex,
     aggregates: AggregateState,
     ended: EndedSessionQueue,
+    /// The addresses that the kernel delivers to this host.
+    pub host_networks: arc_swap::ArcSwap<Vec<ipnet::IpNet>>,
     customer_lines: Mutex<CustomerLines>,
     undecodable: UndecodableRows,
     quotas: QuotaIndex,
