@@ -12,3 +12,6 @@ pub mod restart;
 pub mod sim;
 pub mod suites;
 pub mod test_command;
+
+// See the end of the dependencies in Cargo.toml.
+use {criterion as _, proptest as _, rl2tp as _};
