@@ -13,9 +13,10 @@
 {{- $_ := set $all "node" (merge (dict "reload_on_change" true) ($all.node | default dict)) }}
 {{- $_ := set $all "tun" (merge (dict) ($all.tun | default dict) (dict "conntrack" false)) }}
 {{- with .Values.fastPathInterfaces }}{{ $_ := set $all.tun "fast_path" . }}{{ end }}
-{{- $_ := set $all "http" (merge (dict "listen" (list "0.0.0.0:9701")) ($all.http | default dict)) }}
+{{- /* The pods' environment has the listeners. A wildcard here would include the anycast address. */}}
+{{- $_ := set $all "http" ($all.http | default dict) }}
 {{- if (.Values.web).tlsSecret }}
-{{- $web := dict "listen" (list "0.0.0.0:9702") "certificate" "/etc/holdfast/web-tls.pem" "key" "/etc/holdfast/web-tls.key" }}
+{{- $web := dict "certificate" "/etc/holdfast/web-tls.pem" "key" "/etc/holdfast/web-tls.key" }}
 {{- $_ := set $all "web" (merge $web ($all.web | default dict)) }}
 {{- end }}
 {{- $cluster := dict

@@ -322,6 +322,10 @@ impl HelmChart {
             .iter()
             .find(|object| object["kind"] == "ConfigMap" && object["metadata"]["name"] == "lns");
         let text = map.and_then(|map| map["data"]["holdfast.toml"].as_str()).unwrap_or_default();
+        let has_wildcard = ["0.0.0.0:9701", "0.0.0.0:9702"]
+            .iter()
+            .any(|address| json!(objects).to_string().contains(address));
+        expect_that(!has_wildcard, || "the metrics or the console listen on the anycast address too".into())?;
         let dir = tempfile::tempdir().map_err(|source| Error::io("configuration", source))?;
         for (name, text) in [("holdfast.toml", text), ("carrier", "its secret\n"), ("radius", "its secret")] {
             let file = dir.path().join(name);
