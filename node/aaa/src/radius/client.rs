@@ -26,6 +26,7 @@ mod dead_server_detection;
 mod discarded_reply;
 mod endpoint;
 mod fair_queue;
+mod hung_logins;
 mod identifiers;
 mod queueing;
 pub mod reachability_checks;
@@ -352,9 +353,16 @@ impl Client {
             OutstandingPacketKind::Exchange(token) => {
                 let secret = endpoint.settings.secret.expose();
                 let reply = authenticator::reveal_salted(&packet, secret, &open.authenticator);
-                let mut attempts = self.exchanges.get(&token).into_iter().flat_map(|it| &it.attempts);
-                if let Some(attempt) = attempts.rfind(|it| (it.endpoint, it.slot) == (id, slot)) {
+                if let Some(exchange) = self.exchanges.get(&token)
+                    && let Some(attempt) =
+                        exchange.attempts.iter().rfind(|it| (it.endpoint, it.slot) == (id, slot))
+                {
                     endpoint.on_answered(now, attempt.number, attempt.departure);
+                    if let Some(tests) = &mut endpoint.tests {
+                        tests
+                            .hung
+                            .on_answered(exchange.ticket.realm, now.saturating_sub(attempt.departure.at));
+                    }
                 }
                 self.forget(token);
                 if let Some(measurement) = self.measurement(id) {

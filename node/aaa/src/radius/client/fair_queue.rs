@@ -126,6 +126,11 @@ impl FairQueue {
         self.len
     }
 
+    /// The realms of the waiting requests, once for each LAC.
+    pub(super) fn realms(&self) -> impl Iterator<Item = RealmHash> {
+        self.lacs.values().flat_map(|lac| lac.waiting.keys().copied())
+    }
+
     /// The tokens of all waiting requests.
     pub(super) fn tokens(&self) -> Vec<u64> {
         self.lacs.values().flat_map(|lac| lac.waiting.values().flatten()).map(|(_, token)| *token).collect()

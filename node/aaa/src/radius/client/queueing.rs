@@ -161,7 +161,9 @@ impl Client {
         let idle = self.endpoints.get(&id).filter(|endpoint| endpoint.health == Health::Alive)?;
         let peers = self.endpoints.values().filter(|other| idle.is_peer_of(other));
         let mut tickets = peers.filter_map(|peer| peer.waiting.next(now));
-        tickets.find(|ticket| !self.exchanges[&ticket.token].tried.contains(&id))
+        tickets.find(|ticket| {
+            !self.exchanges[&ticket.token].tried.contains(&id) && !idle.holds_back(now, ticket.realm)
+        })
     }
 
     /// Takes a request out of its queue. Drops it and returns `false` if its caller no longer waits.

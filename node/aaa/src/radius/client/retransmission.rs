@@ -17,6 +17,9 @@ use super::{Client, ClientTimer, DiscardedReply, Output, RadiusRequest, Random};
 /// starting up.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
+/// How often a login that all servers hold back asks again.
+const HELD_BACK_PAUSE: Duration = Duration::from_secs(1);
+
 /// Maximum retransmission timeout (MRT in RFC 5080 §2.2.1).
 const MAX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(16);
 
@@ -47,6 +50,8 @@ pub(super) struct PendingRadiusRequest {
     pub(super) deadline: Duration,
     /// The server in whose queue the request is waiting.
     pub(super) queued_on: Option<EndpointId>,
+    /// The request is in no queue, and waits because of [`super::hung_logins`].
+    is_held_back: bool,
     /// The last attempt is the active one, but replies to earlier attempts are accepted too.
     pub(super) attempts: Vec<ServerAttempt>,
     /// The servers already tried in the current round.
@@ -70,6 +75,7 @@ impl PendingRadiusRequest {
             deadline: now + request.patience,
             request,
             queued_on: None,
+            is_held_back: false,
             attempts: Vec::new(),
             tried: Vec::new(),
             timer: now,
@@ -102,6 +108,13 @@ impl Client {
             return;
         };
         let deadline = exchange.deadline;
+        if std::mem::take(&mut exchange.is_held_back) {
+            return match () {
+                () if now >= deadline => self.give_up(token),
+                () if exchange.request.is_wanted() => self.next_attempt(now, random, token, None),
+                () => self.drop_cancelled(token),
+            };
+        }
         let queue = exchange.queued_on.and_then(|id| self.endpoints.get(&id));
         if now < deadline && queue.is_some_and(|endpoint| !endpoint.has_replied_since(exchange.ticket.since))
         {
@@ -227,6 +240,11 @@ impl Client {
             // A reload has removed the request's last server.
             return self.give_up(token);
         }
+        candidates.retain(|(_, id)| !self.endpoints[id].holds_back(now, exchange.ticket.realm));
+        if candidates.is_empty() {
+            exchange.is_held_back = true;
+            return self.set_exchange_timer(token, now + jittered(HELD_BACK_PAUSE, random));
+        }
         let is_alive = |id: &EndpointId| self.endpoints[id].health == Health::Alive;
         let has_capacity =
             |id: &EndpointId| self.endpoints[id].has_capacity(now, exchange.ticket, turn_at == Some(*id));
@@ -280,6 +298,7 @@ impl Client {
         endpoint.counts.sent += 1;
         endpoint.sent += 1;
         endpoint.last_request = now;
+        endpoint.tests.iter_mut().for_each(|tests| tests.hung.on_sent(now, exchange.ticket.realm));
         let octets: Arc<[u8]> = octets.into();
         let is_alive = matches!(endpoint.health, Health::Alive | Health::Suspect);
         // A request is never retransmitted on a TLS connection (RFC 6613 §2.6.1), so its timeouts are

@@ -7,17 +7,21 @@ use std::time::Duration;
 use holdfast_config::RadiusConfig;
 
 use super::endpoint::{Endpoint, OutstandingPacket, OutstandingPacketKind};
+use super::hung_logins::HungLogins;
 use super::identifiers::SocketAndIdentifier;
 use super::reachability_checks::REPLY_TIMEOUT;
 use super::{AuthOrAccounting, Client, Random};
 use crate::radius::Code;
-use crate::radius::request::RequestContent;
+use crate::radius::request::{RealmHash, RequestContent};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The interval while a test is unanswered, and after a subscriber's Reject, which waits for the next test.
 const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A longer gap between two tests, or between two accepted ones, ends their series.
 const GAP_MAX: Duration = Duration::from_secs(10);
+/// While unanswered logins may hold the server's threads, this much of its silence proves nothing. An outage then needs
+/// longer than the 30 s after which FreeRADIUS gives up on them.
+const CROWD_ALLOWANCE: Duration = Duration::from_secs(15);
 
 /// What this node knows about one authentication server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,9 +29,10 @@ pub struct TestedServer {
     pub group: String,
     pub address: String,
     pub priority: u32,
-    /// For how long tests have been sent without an answer to any login. Zero for a server without tests.
+    /// For how long tests have been sent without an answer to any login, less [`CROWD_ALLOWANCE`] if that applies.
+    /// Zero for a server without tests.
     pub silent_for: Duration,
-    /// The age of the last answer to any login.
+    /// The age of the last answer to any login, with the same deduction.
     pub last_answer: Option<Duration>,
     /// For how long the tests have had no answer.
     pub unanswered_for: Duration,
@@ -35,7 +40,7 @@ pub struct TestedServer {
     pub accepted: Option<(Duration, Duration)>,
     /// The last answered test was rejected.
     pub rejects_test: bool,
-    /// Logins wait for the server, or a test is overdue.
+    /// Logins wait for the server although their realm is not slow, or a test is overdue.
     pub is_busy: bool,
 }
 
@@ -51,11 +56,14 @@ pub(super) struct TestSeries {
     /// When the newest of the answered tests was sent.
     newest_answered: Option<Duration>,
     is_awaited: bool,
+    pub(super) hung: HungLogins,
+    /// [`HungLogins::is_crowd`] before the server fell silent. Later logins cannot be the cause.
+    was_crowded: bool,
 }
 
 impl TestSeries {
     pub(super) fn on_reply(&mut self, now: Duration, request: &OutstandingPacket, code: Code) {
-        let at = request.sent_at;
+        let (at, was_silent) = (request.sent_at, self.is_silent(now));
         match request.by {
             OutstandingPacketKind::Exchange(_) => self.is_awaited |= code == Code::ACCESS_REJECT,
             // Servers delay a Reject, so it can arrive after the Accept of a later test.
@@ -76,6 +84,15 @@ impl TestSeries {
             }
         }
         self.last_answer = Some(now);
+        if was_silent {
+            self.hung.on_server_back();
+        }
+    }
+
+    /// Whether a test is overdue, and no other login has been answered meanwhile.
+    fn is_silent(&self, now: Duration) -> bool {
+        self.unanswered_since
+            .is_some_and(|since| now > since.max(self.last_answer.unwrap_or_default()) + REPLY_TIMEOUT)
     }
 
     pub(super) fn has_just_recovered(&self) -> bool {
@@ -96,13 +113,18 @@ impl TestSeries {
         self.sent.get_or_insert((now, now)).1 = now;
         self.unanswered_since.get_or_insert(now);
         (self.open, self.is_awaited) = (Some(slot), false);
+        self.hung.forget_idle(now);
+        if !self.is_silent(now) {
+            self.was_crowded = self.hung.is_crowd();
+        }
     }
 
     fn result(&self, now: Duration) -> TestedServer {
         let (first, last) = self.sent.unwrap_or_default();
+        let allowance = if self.was_crowded { CROWD_ALLOWANCE } else { Duration::ZERO };
         TestedServer {
-            silent_for: last.saturating_sub(first.max(self.last_answer.unwrap_or_default())),
-            last_answer: self.last_answer.map(|at| now.saturating_sub(at)),
+            silent_for: last.saturating_sub(first.max(self.last_answer.unwrap_or_default()) + allowance),
+            last_answer: self.last_answer.map(|at| now.saturating_sub(at + allowance)),
             unanswered_for: last.saturating_sub(self.unanswered_since.unwrap_or(last)),
             accepted: self.accepted.filter(|(_, last)| now <= *last + 2 * GAP_MAX),
             rejects_test: self.accepted.is_none()
@@ -113,6 +135,11 @@ impl TestSeries {
 }
 
 impl Endpoint {
+    /// See [`HungLogins::holds_back`].
+    pub(super) fn holds_back(&self, now: Duration, realm: RealmHash) -> bool {
+        self.tests.as_ref().is_some_and(|tests| tests.hung.holds_back(now, realm, tests.is_silent(now)))
+    }
+
     fn give_up_test(&mut self) {
         if let Some(slot) = self.tests.as_mut().and_then(|tests| tests.open.take())
             && self.open.get(&slot).is_some_and(|open| open.by == OutstandingPacketKind::TestLogin)
@@ -156,11 +183,12 @@ impl Client {
     pub fn test_results(&self, now: Duration) -> Vec<TestedServer> {
         let result = |endpoint: &Endpoint| {
             let result = endpoint.tests.as_ref().map(|tests| tests.result(now)).unwrap_or_default();
+            let is_slow = |realm| endpoint.tests.as_ref().is_some_and(|tests| tests.hung.is_slow(now, realm));
             TestedServer {
                 group: endpoint.settings.group.clone(),
                 address: endpoint.settings.address.to_string(),
                 priority: endpoint.settings.priority,
-                is_busy: endpoint.waiting.len() > 0 || result.unanswered_for > REPLY_TIMEOUT,
+                is_busy: !endpoint.waiting.realms().all(is_slow) || result.unanswered_for > REPLY_TIMEOUT,
                 ..result
             }
         };

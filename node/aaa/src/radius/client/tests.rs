@@ -10,6 +10,7 @@ use super::*;
 use crate::radius::request::ReportedSessionInfo;
 use crate::radius::{Builder, Code, Packet, verify_request};
 
+mod hung_logins;
 mod ignored_records;
 mod login_storm;
 mod shared_server;

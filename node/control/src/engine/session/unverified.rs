@@ -107,7 +107,7 @@ impl SessionEngine {
             Why::WrongPassword | Why::UnknownUser => self.admit(candidate, denial),
             Why::RadiusSilent if self.is_in_outage(candidate) => self.admit(candidate, denial),
             Why::RadiusSilent => {
-                let text = "no unverified session: that needs an outage_policy, and 20 s in which all members test the \
+                let text = "no unverified session: that needs an outage_policy, and 20 to 35 s in which all members test the \
                             servers and none gets an Accept or a Reject";
                 self.trace(|| SessionEvent::Words(text.to_owned()));
                 Err(denial)
