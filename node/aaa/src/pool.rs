@@ -56,8 +56,10 @@ const EXTENDED_HOLD_DOWN_HINT: &str = " (up to isolation_limit while a member is
 pub struct Pools {
     pub(crate) vrf: VrfId,
     pools: Vec<Pool>,
-    /// The pools' gateway addresses, which belong to the LNS.
-    gateways: BTreeSet<Ipv4Addr>,
+    /// The addresses of servers and other hosts. [`Self::configure`] applies them.
+    pub(crate) named: Vec<Ipv4Addr>,
+    /// Those addresses and the pools' gateways.
+    reserved: BTreeSet<Ipv4Addr>,
     /// The static addresses of local users.
     fixed: BTreeMap<Ipv4Addr, String>,
     held: BTreeMap<Ipv4Addr, AddressOwner>,
@@ -79,7 +81,7 @@ pub struct Pools {
 #[derive(Debug)]
 struct Pool {
     config: PoolConfig,
-    /// The addresses that can be allocated, which excludes held, fixed and gateway addresses.
+    /// The addresses that can be allocated, which excludes held, fixed and reserved addresses.
     free: FreeAddresses,
     /// Number of allocations that failed because the pool was exhausted.
     exhausted: u64,
@@ -178,7 +180,7 @@ impl Pools {
     /// Applies a new configuration. Sessions keep their addresses, even those that are no longer in any pool.
     pub fn configure(&mut self, pools: &[PoolConfig], users: &[UserConfig]) {
         let pools: Vec<_> = pools.iter().filter(|pool| !pool.prefixes.is_empty()).collect();
-        self.gateways = pools.iter().map(|pool| pool.gateway).collect();
+        self.reserved = pools.iter().map(|pool| pool.gateway).chain(self.named.iter().copied()).collect();
         let fixed = |user: &UserConfig| user.address.map(|address| (address, user.name.clone()));
         self.fixed = users.iter().filter_map(fixed).collect();
         self.users = UserNameMatcher::new(users);
@@ -198,7 +200,7 @@ impl Pools {
     fn build_free_list(&self, config: &PoolConfig) -> FreeAddresses {
         let mut free = FreeAddresses::new(config);
         let kept =
-            self.gateways_in(config).chain(entries_in_pool(&self.fixed, config).map(|(address, _)| address));
+            self.reserved_in(config).chain(entries_in_pool(&self.fixed, config).map(|(address, _)| address));
         let kept = kept.chain(entries_in_pool(&self.held, config).map(|(address, _)| address));
         kept.for_each(|address| free.take(*address));
         for (address, released) in entries_in_pool(&self.released, config) {
@@ -421,9 +423,9 @@ impl Pools {
         (contains(config, address) && !config.skips(address) && free).then_some(address)
     }
 
-    /// Returns whether the address is neither a gateway nor a fixed address.
+    /// Returns whether the address is neither reserved nor a fixed address.
     fn is_dynamic(&self, address: Ipv4Addr) -> bool {
-        !self.fixed.contains_key(&address) && !self.gateways.contains(&address)
+        !self.fixed.contains_key(&address) && !self.reserved.contains(&address)
     }
 
     fn add_reservation(&mut self, now: Duration, address: Ipv4Addr, user: &str, session: Option<SessionIds>) {
@@ -493,12 +495,12 @@ impl Pools {
     }
 
     fn size(&self, pool: &PoolConfig) -> u64 {
-        pool.hosts() - self.gateways_in(pool).filter(|gateway| !pool.skips(**gateway)).count() as u64
+        pool.hosts() - self.reserved_in(pool).filter(|address| !pool.skips(**address)).count() as u64
     }
 
-    /// Returns the gateway addresses that lie within a pool.
-    fn gateways_in<'a>(&'a self, pool: &'a PoolConfig) -> impl Iterator<Item = &'a Ipv4Addr> {
-        pool.prefixes.iter().flat_map(|prefix| self.gateways.range(hosts(*prefix)))
+    /// Returns the reserved addresses that lie within a pool.
+    fn reserved_in<'a>(&'a self, pool: &'a PoolConfig) -> impl Iterator<Item = &'a Ipv4Addr> {
+        pool.prefixes.iter().flat_map(|prefix| self.reserved.range(hosts(*prefix)))
     }
 
     /// Counts the assigned addresses that are in no pool: fixed addresses, and those of removed prefixes.

@@ -47,7 +47,9 @@ pub type SessionPrefixes = [Option<Ipv6Net>; 2];
 pub struct PrefixAllocator {
     pub(crate) vrf: VrfId,
     pools: Vec<PrefixPool>,
-    /// The static prefixes of local users.
+    /// The addresses of servers and other hosts. [`Self::configure`] applies them.
+    pub(crate) named: Vec<std::net::Ipv6Addr>,
+    /// The prefixes that no pool assigns: the static ones of local users, and those with one of these addresses.
     fixed: BTreeMap<Ipv6Net, String>,
     held: BTreeMap<Ipv6Net, PrefixOwner>,
     of_session: PartitionedHashMap<SessionIds, SessionPrefixes>,
@@ -172,6 +174,11 @@ impl PrefixAllocator {
                 if prefixes.is_empty() {
                     continue;
                 }
+                let named =
+                    self.named.iter().filter(|address| prefixes.iter().any(|net| net.contains(*address)));
+                self.fixed.extend(
+                    named.map(|address| (Ipv6Net::new_assert(*address, length).trunc(), String::new())),
+                );
                 self.pools.push(PrefixPool {
                     pool: pool.name.clone(),
                     kind,

@@ -1,8 +1,10 @@
 //! Selects the VRF of a login, and gives each VRF its own pools.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use holdfast_cluster::records::Vrf;
+use holdfast_config::named_addresses::singles;
 use holdfast_config::{AddressSpace, Config, DEFAULT_VRF, NotEntitled, ServerGroup};
 use holdfast_dataplane::vrf::PerVrf;
 use holdfast_lns::rows::vrf::VrfSettings;
@@ -91,6 +93,14 @@ pub fn configure_pools(config: &Config, pools: &mut PerVrf<Pools>, prefixes: &mu
         let users = Vec::from_iter(users.into_iter().map(|(_, user)| user.clone()));
         let (pools, prefixes) = (pools.of(space.id()), prefixes.of(space.id()));
         (pools.vrf, prefixes.vrf) = (space.id(), space.id());
+        (pools.named, prefixes.named) = Default::default();
+        let routed = singles(users.iter().flat_map(|user| &user.routes).map(|route| route.net));
+        for address in space.named_addresses().into_iter().chain(routed) {
+            match address {
+                IpAddr::V4(address) => pools.named.push(address),
+                IpAddr::V6(address) => prefixes.named.push(address),
+            }
+        }
         pools.configure(&own, &users);
         pools.set_user_matcher(matcher.clone());
         pools.set_isolation_wait(wait);

@@ -20,6 +20,7 @@ mod init_template;
 mod keys;
 mod load;
 mod model;
+pub mod named_addresses;
 pub mod pool_slices;
 pub mod radius_attributes;
 mod redacted;

@@ -8,6 +8,8 @@
 //! | A reply: echo reply, TCP with ACK or RST, ICMP error about a packet to the subscriber | forwarded |
 //! | Anything else | dropped |
 //!
+//! Of RADIUS servers, only the [`ClosedPort`]s are protected, because such a host often serves DNS or a portal too.
+//!
 //! Subscribers therefore cannot open connections to these hosts, but an operator on one of them can reach a
 //! subscriber's router, and path MTU discovery works. A session's address or prefix overrides a protected
 //! prefix that is not more specific.
@@ -50,8 +52,18 @@ pub struct ProtectedAddresses {
     networks: [Vec<MaskedPrefix>; 2],
     /// All protected prefixes except the LAC addresses.
     nets: BTreeSet<IpNet>,
+    closed: BTreeSet<ClosedPort>,
     open: Vec<Rule>,
     portals: PortalRules,
+}
+
+/// A port that subscribers must not reach on a host that is not protected as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClosedPort {
+    pub host: IpAddr,
+    /// The IP protocol number.
+    pub protocol: u8,
+    pub port: u16,
 }
 
 /// The exceptions that only the sessions with a certain filter get, by the name of that filter.
@@ -84,6 +96,7 @@ impl ProtectedAddresses {
             singles: TrustedKeyMap::default(),
             networks: Default::default(),
             nets: BTreeSet::new(),
+            closed: BTreeSet::new(),
             open,
             portals: PortalRules::new(),
         };
@@ -104,6 +117,12 @@ impl ProtectedAddresses {
             networks.sort_by_key(|net| std::cmp::Reverse(net.length));
         }
         all
+    }
+
+    /// Also protects these ports.
+    pub fn with_closed_ports(mut self, closed: BTreeSet<ClosedPort>) -> Self {
+        closed.iter().for_each(|port| self.mark_regions(&port.host.into()));
+        Self { closed, ..self }
     }
 
     /// Adds the exceptions for [`Self::is_own_portal`].
@@ -153,7 +172,8 @@ impl ProtectedAddresses {
         const MAPPED_BITS: u8 = 96;
         let [v4, v6] = &self.networks;
         let v4 = v4.iter().map(|net| (net.bits, MAPPED_BITS + net.length));
-        let singles = self.singles.keys().map(|bits| (*bits, u128::BITS as u8));
+        let hosts = self.singles.keys().copied().chain(self.closed.iter().map(|port| bits(port.host)));
+        let singles = hosts.map(|bits| (bits, u128::BITS as u8));
         v4.chain(v6.iter().map(|net| (net.bits, net.length))).chain(singles).collect()
     }
 
@@ -177,6 +197,9 @@ impl ProtectedAddresses {
     /// Returns whether a subscriber's packet must be dropped. `routes` holds the addresses and prefixes of
     /// all sessions.
     pub fn stops(&self, routes: &Routes, session: &Session, view: &IpHeaderView, packet: &[u8]) -> bool {
+        if self.is_closed(view, packet) {
+            return true;
+        }
         let Some(length) = self.covering(view.destination) else {
             return false;
         };
@@ -187,9 +210,28 @@ impl ProtectedAddresses {
         let Some(flow) = PacketFields::of(view, packet) else {
             return true;
         };
-        !(is_dns_query(session, &flow)
-            || is_answer(session, &flow, view, packet)
-            || self.open.iter().any(|rule| rule.fits(Direction::In, &flow)))
+        !(is_dns_query(session, &flow) || is_answer(session, &flow, view, packet) || self.is_open(&flow))
+    }
+
+    fn is_closed(&self, view: &IpHeaderView, packet: &[u8]) -> bool {
+        let host = view.destination;
+        if self
+            .closed
+            .range(ClosedPort { host, protocol: 0, port: 0 }..)
+            .next()
+            .is_none_or(|it| it.host != host)
+        {
+            return false;
+        }
+        // A truncated header could hide the port. A later fragment is useless without the first.
+        PacketFields::of(view, packet).is_none_or(|flow| {
+            let port = flow.ports().map(|(_, port)| ClosedPort { host, protocol: flow.protocol, port });
+            port.is_some_and(|port| self.closed.contains(&port)) && !self.is_open(&flow)
+        })
+    }
+
+    fn is_open(&self, flow: &PacketFields) -> bool {
+        self.open.iter().any(|rule| rule.fits(Direction::In, flow))
     }
 }
 
@@ -466,5 +508,21 @@ mod tests {
             prop_assert!(protected.may_cover(address));
             prop_assert_eq!(protected.covering(address), Some(net.prefix_len()));
         }
+    }
+
+    #[test]
+    fn closed_port_leaves_the_other_ports_of_its_host_open() {
+        const RADIUS: [u8; 4] = [203, 0, 113, 5];
+        let closed = BTreeSet::from([ClosedPort { host: RADIUS.into(), protocol: UDP, port: 1812 }]);
+        let protected = protected(&[]).with_closed_ports(closed.clone());
+        let packets = [udp(RADIUS, 1812), udp(RADIUS, 53), udp([203, 0, 113, 4], 1812)];
+        assert_eq!(packets.map(|packet| is_blocked(&protected, &table(), 10, &packet)), [true, false, false]);
+        assert!(
+            protected.prefixes().contains(&(bits(RADIUS.into()), 128)),
+            "the fast path must not forward it"
+        );
+        let open = vec!["permit in ip from any to any".parse().expect("a rule")];
+        let disabled = ProtectedAddresses::new([], [], open).with_closed_ports(closed);
+        assert!(!is_blocked(&disabled, &table(), 10, &udp(RADIUS, 1812)));
     }
 }

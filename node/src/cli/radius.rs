@@ -3,7 +3,7 @@
 //! It needs only the configuration file, not a running node, so it also works before the first subscriber is
 //! migrated.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 

@@ -207,3 +207,28 @@ fn a_reseller_cannot_use_an_unknown_policy_or_a_second_realm_unnoticed() {
     let warnings = with_groups(&[ONLY_MAIN, &reseller, &realm("second", &["own"], "")]).warnings().concat();
     assert!(warnings.contains("any VRF for the realm \"second\""), "{warnings}");
 }
+
+#[test]
+fn pools_skip_the_addresses_of_servers() {
+    let config = test_config::with(
+        "[[pool]]\nname = 'small'\nprefixes = ['10.9.0.0/29']\nlink_prefixes = ['2001:db8::/63']\n\
+         [ppp]\ndns = ['10.9.0.2']\ndns6 = ['2001:db8::53']\n[[radius]]\naddress = '10.9.0.4'\nsecret = 's'\n\
+         [[coa_client]]\naddress = '0.0.0.0/0'\nsecret = 's'\n",
+    );
+    let (mut pools, mut prefixes) = Default::default();
+    configure_pools(&config, &mut pools, &mut prefixes);
+    let (now, pool) = (Duration::ZERO, Some("small"));
+    let group = holdfast_protocol::Group::new(1);
+    let request = crate::pool::AllocationRequest { group, is_own: &|_| true, horizon: u64::MAX };
+    let addresses =
+        (0..9).map_while(|user| pools.default.reserve(now, pool, &user.to_string(), request).ok());
+    assert_eq!(std::collections::BTreeSet::from_iter(addresses.map(|it| it.octets()[3])), [3, 5, 6].into());
+    let links = (1..9).map_while(|id| {
+        let ids = holdfast_protocol::TunnelId::new(1).zip(holdfast_protocol::SessionId::new(id))?;
+        prefixes
+            .default
+            .reserve(now, ids, &id.to_string(), crate::prefixes::PrefixKind::Link, pool, request)
+            .ok()?
+    });
+    assert_eq!(Vec::from_iter(links.map(|net| net.to_string())), ["2001:db8:0:1::/64"]);
+}

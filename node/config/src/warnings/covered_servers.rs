@@ -1,4 +1,4 @@
-//! Warns about pools that contain the address of a server or a LAC, whose packets would be routed to subscribers.
+//! Warns about pools that contain the address of a server or a LAC, because the pool's route may hide it.
 
 use std::net::IpAddr;
 
@@ -18,7 +18,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
             peer.to_string()
         };
         Some(format!(
-            "the subscriber network {net} contains {what} {peer}, whose packets may therefore go to a subscriber; \
+            "the subscriber network {net} contains {what} {peer}, which is unreachable without a more specific route; \
              change the [[pool]] or [login] fixed_blocks"
         ))
     };

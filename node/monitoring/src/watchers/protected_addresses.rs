@@ -1,5 +1,6 @@
 //! Maintains the addresses that subscribers must not reach ([`holdfast_dataplane::protect`]), and sends them to
-//! the packet threads. The list covers this host, the other members, the routers, the LACs and `[protect]`.
+//! the packet threads. The list covers this host, the other members, the routers, the LACs, the
+//! RADIUS ports and `[protect]`.
 //!
 //! ```text
 //!   kernel: local table, next hops --+
@@ -20,6 +21,7 @@ use holdfast_cluster::table::Table;
 use holdfast_config::Config;
 use holdfast_config::values::reserved_networks;
 use holdfast_dataplane::filter::Rule;
+use holdfast_dataplane::protect::ClosedPort;
 use holdfast_dataplane::{ProtectedAddresses, TableUpdate};
 use holdfast_io::netlink::{INTERNET, INTERNET6, Netlink};
 use holdfast_io::tasks::Task;
@@ -49,6 +51,7 @@ const MAX_LOGGED_NETWORKS: usize = 12;
 struct ProtectedAddressSet {
     networks: BTreeSet<IpNet>,
     lacs: BTreeSet<IpAddr>,
+    closed: BTreeSet<ClosedPort>,
     open: Vec<Rule>,
 }
 
@@ -140,13 +143,15 @@ impl ProtectedAddressSet {
         Self {
             networks: all_networks(config, common.members.as_deref(), local_nets),
             lacs,
+            closed: config.closed_ports(),
             open: config.open_to_subscribers(),
         }
     }
 
     fn to_table_update(&self) -> TableUpdate {
         let (networks, lacs) = (self.networks.iter().copied(), self.lacs.iter().copied());
-        TableUpdate::Protected(Arc::new(ProtectedAddresses::new(networks, lacs, self.open.clone())))
+        let protected = ProtectedAddresses::new(networks, lacs, self.open.clone());
+        TableUpdate::Protected(Arc::new(protected.with_closed_ports(self.closed.clone())))
     }
 }
 

@@ -20,7 +20,7 @@ fn read_built(build: impl FnOnce(&mut Builder) -> &mut Builder) -> (Vec<NextLns>
     let packet = Packet::parse(&bytes).expect("valid packet");
     let bytes = reveal_salted(&packet, SECRET, &REQUEST);
     let items = items(&Packet::parse(&bytes).expect("length unchanged"));
-    let (next, wrong) = read(items.iter().map(|item| item.whole));
+    let NamedTunnels { next, wrong, .. } = read(items.iter().map(|item| item.whole));
     let of_attribute = |(index, expected): InvalidAttribute| items[index].whole.wrong(expected);
     (next, wrong.into_iter().map(of_attribute).collect())
 }

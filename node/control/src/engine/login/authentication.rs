@@ -27,7 +27,7 @@ use tracing::span::EnteredSpan;
 
 use super::own_endpoints::EndpointCheck;
 use super::{authorization, ignored_attribute_log};
-use crate::engine::{ControlPlaneState, Output, ShardContext};
+use crate::engine::{Output, ShardContext};
 use radius_reject_messages::{FAILED, denial_for_reject, denial_for_request_error, no_answer, unavailable};
 
 /// Starts authentication. Returns the result for a local user, or sends an Access-Request and returns `None`.
