@@ -32,6 +32,7 @@ pub(super) fn prepare(config: &Config) -> Result<usize, StartError> {
              raise the hard limit (LimitNOFILE in systemd, or ulimit -Hn), or lower [node] shards"
         ))));
     }
+    allocator::return_free_memory();
     if shards > HUGE_PAGES_SHARDS_MAX {
         allocator::disable_huge_pages();
     }
