@@ -33,7 +33,7 @@ pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 18 } else { 17 };
 pub const FIRST_VERSION: u32 = 1;
 
 /// The newest table version of the previous release, to which an upgrade can be rolled back.
-pub const ROLLBACK_VERSION: u32 = 16;
+pub const ROLLBACK_VERSION: u32 = 17;
 
 /// The daemon raises an existing table to this version automatically, and beyond it only when the upgrade is
 /// finalized. It does not follow [`ROLLBACK_VERSION`], because installing a release would then finalize the

@@ -64,13 +64,14 @@ impl Config {
         Self::parse(file, &read_text(file)?, environment())
     }
 
-    /// Returns the keys in the file and in this process's environment that the previous release would reject.
-    pub fn rollback_obstacles(file: &Path) -> Result<Vec<ValidationError>, LoadError> {
+    /// Returns the keys in the file and in this process's environment that the release with this table version
+    /// would reject.
+    pub fn rollback_obstacles(file: &Path, version: u32) -> Result<Vec<ValidationError>, LoadError> {
         let (text, (variables, _)) = (read_text(file)?, overrides(environment()));
         let reader = Reader::new(file.to_owned(), by_key(&variables), SecretFileAccess::Unread);
         let values =
             merge(&text, variables, &reader).map_err(|error| file_error(file, None, error.to_string()))?;
-        upgrade::note_new_keys(&values, &reader);
+        upgrade::note_new_keys(&values, version, &reader);
         if !reader.has_mistakes() {
             return Ok(Vec::new());
         }

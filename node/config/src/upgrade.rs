@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use config::{Map, Value, ValueKind};
-use holdfast_cluster::limits::ROLLBACK_VERSION;
 
 use super::load::line_numbers::join;
 use super::load::read::{RawValue, Reader, Scalar};
@@ -50,25 +49,8 @@ impl Scalar for AutoFinalize {
     }
 }
 
-/// Records what the previous release rejects although it knows all keys.
-fn note_relaxed_rules(values: &Map<String, Value>, reader: &Reader) {
-    let list = |value: Option<&Value>| value.and_then(|it| it.clone().into_array().ok()).unwrap_or_default();
-    let cluster = values.get("cluster").and_then(|it| it.clone().into_table().ok());
-    if cluster.is_some_and(|keys| !keys.contains_key("listen")) {
-        reader.mistake("cluster", "give each member its own file, with [cluster] listen, before a rollback");
-    }
-    for (index, lac) in list(values.get("lac")).into_iter().flat_map(Value::into_table).enumerate() {
-        let has_v3 =
-            list(lac.get("versions")).into_iter().flat_map(Value::into_int).any(|version| version == 3);
-        for key in lac.keys().filter(|key| key.starts_with("previous_secret") && !has_v3) {
-            reader.mistake(&format!("lac[{index}].{key}"), REMOVE_KEY);
-        }
-    }
-}
-
-/// Records each key in `values` that the previous release does not know.
-pub(super) fn note_new_keys(values: &Map<String, Value>, reader: &Reader) {
-    note_relaxed_rules(values, reader);
+/// Records each key in `values` that the release with this table version does not know.
+pub(super) fn note_new_keys(values: &Map<String, Value>, version: u32, reader: &Reader) {
     for section in SECTIONS {
         let Some(value) = values.get(section.name) else {
             continue;
@@ -77,7 +59,7 @@ pub(super) fn note_new_keys(values: &Map<String, Value>, reader: &Reader) {
             ValueKind::Array(tables) => tables.as_slice(),
             _ => std::slice::from_ref(value),
         };
-        for key in (section.keys)().into_iter().filter(|key| key.since > ROLLBACK_VERSION) {
+        for key in (section.keys)().into_iter().filter(|key| key.since > version) {
             let has_key =
                 |table: &Value| matches!(&table.kind, ValueKind::Table(keys) if keys.contains_key(key.name));
             for (index, _) in tables.iter().enumerate().filter(|(_, table)| has_key(table)) {
@@ -121,5 +103,14 @@ mod tests {
             293,
             "commit 05707f7 has this many keys; declare a later key with since(), so that `holdfast check` lists it"
         );
+    }
+
+    #[test]
+    fn only_later_keys_prevent_a_rollback() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, "[accounting]\nstop_failed_logins = true\n").expect("written");
+        let listed = |version| Config::rollback_obstacles(file.path(), version).expect("valid");
+        assert!(listed(16)[0].to_string().contains(":2: accounting.stop_failed_logins: remove this key"));
+        assert_eq!((listed(16).len(), listed(17).len()), (1, 0));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use holdfast_cluster::limits::ROLLBACK_VERSION;
+use holdfast_cluster::limits::NAS_ATTRIBUTES_FROM;
 use holdfast_config::radius_attributes::dictionary::Code;
 use holdfast_config::radius_attributes::dictionary::attribute::*;
 use holdfast_host::process::Process;
@@ -145,7 +145,7 @@ fn sessions_keep_their_nas_attributes_through_reloads_and_a_restart() {
 #[test]
 fn sessions_from_before_the_finalization_keep_their_nas_attributes() {
     let node = standalone();
-    raise_table_to(&node, ROLLBACK_VERSION);
+    raise_table_to(&node, NAS_ATTRIBUTES_FROM - 1);
     let mut bed = Bed::new(node, "[aaa]\nnas_identifier = 'first'\n");
     let call = bed.dial("ada");
     bed.record(START, "ada");

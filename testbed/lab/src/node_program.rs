@@ -9,7 +9,7 @@ use holdfast_host::daemon::{self, build};
 use holdfast_host::toolchain::{current_profile, target_dir, workspace};
 
 /// The commit to which an upgrade can be rolled back.
-pub const PREVIOUS_RELEASE: &str = "e967d1e";
+pub const PREVIOUS_RELEASE: &str = "50d8bc7";
 /// Release 0.2.0. Its members exchange no counters of other members, no fitness reports and no rates.
 pub const RELEASE_0_2: &str = "05707f7";
 /// The oldest commit from which a cluster can be upgraded. It has no site-to-site tunnels.

@@ -350,6 +350,12 @@ pub(crate) const ALL: &[Scenario] = &[
         play: |fixture| rollback::upgrade_and_roll_back(fixture, ROLLBACK_VERSION),
     },
     Scenario {
+        name: "upgrade-e967d1e",
+        about: "the same from release e967d1e, whose table version must stay until the finalization",
+        needs: LabRequirement::RollbackTo("e967d1e"),
+        play: |fixture| rollback::upgrade_and_roll_back(fixture, 16),
+    },
+    Scenario {
         name: "upgrade-05707f7",
         about: "the same from release 05707f7, whose table version must stay until the finalization",
         needs: LabRequirement::RollbackTo(RELEASE_0_2),

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::time::Duration;
 
-use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, ISOLATION_LIMIT_S, ROLLBACK_VERSION};
+use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION, ISOLATION_LIMIT_S};
 use holdfast_lab::vendor_profiles::VendorProfile;
 use ipnet::Ipv4Net;
 
@@ -165,7 +165,7 @@ impl SimulationParams {
         let first_version = match SimRng::new(self.seed, 15).below(8) {
             _ if self.bug.is_some() => None,
             0 if !(self.vrfs || self.billing || self.backup_lines) => Some(AUTOMATIC_VERSION_MAX),
-            0 | 1 => Some(ROLLBACK_VERSION),
+            0 | 1 => Some(COMMAND_VERSION - 1),
             _ => None,
         };
         Self { first_version, ..self }

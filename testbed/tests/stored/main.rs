@@ -15,7 +15,7 @@ use holdfast_lns::rows::{ipsec, mppe, terminating};
 use holdfast_lns::{rows, tunnel};
 
 /// The archives, and the data directories in each.
-const RECORDINGS: [(&str, &[&str]); 8] = [
+const RECORDINGS: [(&str, &[&str]); 9] = [
     ("kinds-11", &["log", "snapshot"]),
     ("ipsec-11", &["log"]),
     ("kinds-12", &["log", "snapshot"]),
@@ -24,6 +24,7 @@ const RECORDINGS: [(&str, &[&str]); 8] = [
     ("kinds-15", &["log", "snapshot"]),
     ("kinds-16", &["log", "snapshot"]),
     ("kinds-17", &["log", "snapshot"]),
+    ("kinds-50d8bc7", &["log", "snapshot"]),
 ];
 
 /// A child process inherits the lock of an open log until its exec. So `tar` must not start while a test reopens a log.

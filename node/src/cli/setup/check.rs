@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
+use holdfast_cluster::limits::ROLLBACK_VERSION;
 use holdfast_config::sections::accounting::unset_key_warnings;
 use holdfast_config::{
     Config, LoadError, Location, PoolConfig, ValidationError, environment, is_host, stray_variables,
@@ -37,7 +38,7 @@ pub(crate) fn check(file: &Path, other_host: bool, for_rollback: bool, json: boo
         .map(|config| live_warnings(file, config))
         .unwrap_or_default();
     let new_keys = match result {
-        Ok(_) => Config::rollback_obstacles(file)?,
+        Ok(_) => Config::rollback_obstacles(file, ROLLBACK_VERSION)?,
         Err(_) => Vec::new(),
     };
     if json {

@@ -18,7 +18,6 @@ fn open_tunnel_keeps_the_previous_secret_across_a_restart() {
     node.expect("reload", true, &tunnel);
     assert_eq!(node.dial(), None);
     node.edit("pool = 'own'", "pool = 'own'\nprevious_secret = 'hunter2'");
-    node.expect("check --rollback", true, "previous_secret: remove this key before a rollback");
     node.expect("reload", true, "previous_secret changed");
     node.dial().unwrap();
     node.restart();

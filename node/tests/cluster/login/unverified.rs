@@ -1,7 +1,7 @@
 //! Tests of unverified sessions. The suite `sql` tests the recovery from an outage.
 
 use holdfast_aaa::radius::Builder;
-use holdfast_cluster::limits::ROLLBACK_VERSION;
+use holdfast_cluster::limits::UNVERIFIED_FROM;
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
@@ -244,7 +244,7 @@ fn logins_get_the_outage_policy_only_while_the_test_account_is_unanswered_too() 
 #[test]
 fn unverified_sessions_wait_for_the_finalization_and_never_follow_a_proper_login() {
     let cluster = TestCluster::new();
-    raise_table_to(&cluster, ROLLBACK_VERSION);
+    raise_table_to(&cluster, UNVERIFIED_FROM - 1);
     let mut bed = Bed::start_with(cluster, &[1], "first");
     assert_eq!(bed.dial("office", "wrong"), None);
     bed.cluster.retry_on_leader(1, &["finalize"]);

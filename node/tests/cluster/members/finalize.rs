@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
+use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::replica::{Replica, ReplicaConfig, VersionCeiling};
 use holdfast_host::process::Process;
@@ -113,7 +113,7 @@ fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
 
 #[test]
 fn table_keeps_the_version_of_any_earlier_release_until_it_is_finalized() {
-    for version in [UNFINALIZED_VERSION, ROLLBACK_VERSION] {
+    for version in [UNFINALIZED_VERSION, COMMAND_VERSION - 1] {
         let cluster = standalone();
         assert_eq!(raise_table_to(&cluster, version), version);
         let _daemon = cluster.start(1);
@@ -200,27 +200,9 @@ fn new_cluster_is_finalized_even_if_nodes_restart_before_all_are_up() {
 }
 
 #[test]
-fn check_command_lists_the_settings_to_remove_before_a_rollback() {
+fn check_command_lists_no_key_of_the_previous_release_as_an_obstacle_to_a_rollback() {
     let cluster = standalone();
-    let check = || cluster.command(&["check", "--config", "1.toml"]);
-    let printed = |command: &mut Command| text(&command.output().unwrap().stdout);
-    assert!(!printed(check().env("HOLDFAST_NODE__AUTO_FINALIZE", "never")).contains("rollback"));
-    let report = printed(check().arg("--json").env("HOLDFAST_ACCOUNTING__STOP_FAILED_LOGINS", "true"));
-    let report: Value = serde_json::from_str(&report).unwrap();
-    assert_eq!(report["remove_before_rollback"][0]["variable"], "HOLDFAST_ACCOUNTING__STOP_FAILED_LOGINS");
-    let config = fs::read_to_string(cluster.path("1.toml")).unwrap();
-    fs::write(cluster.path("1.toml"), format!("[accounting]\nstop_failed_logins = true\n{config}")).unwrap();
-    let notice = "1.toml:2: accounting.stop_failed_logins: remove this key before a rollback";
-    assert!(printed(check().arg("--rollback")).contains(notice));
-    assert!(!printed(&mut check()).contains("rollback"), "a new node has nothing to roll back to");
-
-    run_previous_release(&cluster);
-    let daemon = cluster.start(1);
-    cluster.until("an upgraded node lists the key", || printed(&mut check()).contains(notice));
-    daemon.stop(Signal::SIGKILL);
-    assert!(printed(&mut check()).contains(notice), "a node that is rolled back is often down");
-
-    let _daemon = cluster.start(1);
-    cluster.until("the upgrade is finalized", || cluster.cluster(1, &["finalize"]).status.success());
-    cluster.until("the notice ends", || !printed(&mut check()).contains("rollback"));
+    let mut check = cluster.command(&["check", "--rollback", "--config", "1.toml"]);
+    let output = check.env("HOLDFAST_ACCOUNTING__STOP_FAILED_LOGINS", "true").output().unwrap();
+    assert!(output.status.success() && !text(&output.stdout).contains("rollback"), "{output:?}");
 }

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_host::command::run;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::{Error, Result};
@@ -83,8 +84,10 @@ pub(crate) fn upgrade(fixture: &mut ChaosFixture) -> Result<()> {
     for (id, program) in [(1, &old), (2, &old), (2, &new), (1, &new)] {
         upgrade::replace_binary(fixture, id, program, version)?;
     }
-    upgrade::finalize(fixture)?;
-    upgrade::wait_table_version(&fixture.bed, |found| found > version).map(drop)
+    if version < COMMAND_VERSION {
+        upgrade::finalize(fixture)?;
+    }
+    upgrade::wait_table_version(&fixture.bed, |found| found == COMMAND_VERSION).map(drop)
 }
 
 /// Restarts both nodes in turn, then follows the manual's procedure for a reboot: remove the node, stop it,

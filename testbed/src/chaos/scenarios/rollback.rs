@@ -1,5 +1,5 @@
 //! Scenario: an upgrade from the previous release, a rollback of all members, a second upgrade and its
-//! finalization (which enables the new storage formats).
+//! finalization, if there is a new table version.
 //!
 //! The fixture has L2TPv3 over IP with RADIUS, site-to-site tunnels and an xl2tpd client. [`session_kinds`]
 //! and the pseudowires add the other kinds of sessions.
@@ -50,10 +50,12 @@ pub(crate) fn upgrade_and_roll_back(fixture: &mut ChaosFixture, old_version: u32
         place_and_check(fixture, "after the rollback")?;
 
         replace_all(fixture, &new, old_version)?;
-        finalize(fixture)?;
-        wait_table_version(&fixture.bed, |version| version == COMMAND_VERSION)?;
-        expect_downgrade_refused(fixture, 1, COMMAND_VERSION)?;
-        place_and_check(fixture, "after the finalization")
+        if old_version < COMMAND_VERSION {
+            finalize(fixture)?;
+            wait_table_version(&fixture.bed, |version| version == COMMAND_VERSION)?;
+            expect_downgrade_refused(fixture, 1, COMMAND_VERSION)?;
+        }
+        place_and_check(fixture, "after the second upgrade")
     })?;
     callers.close(&fixture.bed)
 }
@@ -62,7 +64,7 @@ pub(crate) fn upgrade_and_roll_back(fixture: &mut ChaosFixture, old_version: u32
 fn replace_all(fixture: &mut ChaosFixture, program: &Path, old_version: u32) -> Result<()> {
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for (position, id) in nodes.into_iter().enumerate() {
-        if position > 0 {
+        if position > 0 && old_version < COMMAND_VERSION {
             expect_refusal(&fixture.bed)?;
         }
         replace_binary(fixture, id, program, old_version)?;

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
 use holdfast_host::{Error, Result};
 use holdfast_lab::Lab;
 use holdfast_lab::debian::DebianDiskImage;
@@ -54,16 +55,18 @@ pub(crate) fn rollback(packages: &[PathBuf]) -> Result<()> {
     has_restarted("the upgrade")?;
 
     let downgrade = format!("dpkg --install /share/holdfast_{PREVIOUS}_*.deb");
-    host.check("sed -i '/^.accounting.$/a stop_failed_logins = true' /etc/holdfast/holdfast.toml")?;
-    host.check("holdfast check | grep 'stop_failed_logins: remove' && cp /usr/bin/holdfast /root/new")?;
+    host.check("sed -i '/^.accounting.$/a of_a_later_release = true' /etc/holdfast/holdfast.toml")?;
+    host.check("cp /usr/bin/holdfast /root/new")?;
     host.check(&format!("{downgrade} 2>&1 | grep 'rejects the configuration'"))?;
-    host.check("/root/new cluster finalize 2>&1 | grep 'was replaced'")?;
-    host.check(&format!("sed -i /^stop_failed_logins/d /etc/holdfast/holdfast.toml && {downgrade}"))?;
+    if ROLLBACK_VERSION < COMMAND_VERSION {
+        host.check("/root/new cluster finalize 2>&1 | grep 'was replaced'")?;
+    }
+    host.check(&format!("sed -i /^of_a_later_release/d /etc/holdfast/holdfast.toml && {downgrade}"))?;
     has_restarted("the rollback")?;
 
     install(&host, FIRST)?;
     has_restarted("the second upgrade")?;
-    host.check("holdfast cluster finalize | grep 'is finalized'")?;
+    host.check("holdfast cluster finalize | grep -E 'is finalized|Nothing to finalize'")?;
     stays_online(&host, &client, "the finalization")
 }
 
