@@ -16,15 +16,6 @@ mod tests {
         AccountingConfig, ApiConfig, Config, L2tpConfig, LogConfig, NodeConfig, PppConfig, Secret, TunConfig,
     };
 
-    fn recommended_accounting() -> AccountingConfig {
-        AccountingConfig {
-            authenticated_name: Some(true),
-            stop_failed_logins: Some(true),
-            repeat_stop: Some(true),
-            ..AccountingConfig::default()
-        }
-    }
-
     #[test]
     fn starter_file_parses_to_the_defaults() {
         let config =
@@ -35,7 +26,7 @@ mod tests {
         assert_eq!(config.api, ApiConfig::default());
         assert_eq!(config.l2tp, L2tpConfig::default());
         assert_eq!(config.ppp, PppConfig::default());
-        assert_eq!(config.accounting, recommended_accounting());
+        assert_eq!(config.accounting, AccountingConfig::default());
         assert_eq!(config.cluster, None);
         assert_eq!(config.lacs[0].secret, Some(Secret::new("s1")));
         assert!(config.lacs[0].require_challenge);
@@ -60,7 +51,7 @@ mod tests {
         assert_eq!(config.api, ApiConfig::default());
         assert_eq!(config.l2tp, L2tpConfig::default());
         assert_eq!(config.ppp, PppConfig::default());
-        assert_eq!(config.accounting, recommended_accounting());
+        assert_eq!(config.accounting, AccountingConfig::default());
         let cluster = config.cluster.expect("its section is uncommented");
         assert_eq!(config.members[0].address, cluster.listen.into());
         assert_eq!(config.members.len(), 3);

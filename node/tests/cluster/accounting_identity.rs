@@ -175,9 +175,10 @@ fn a_second_login_keeps_the_identity_of_the_start_or_ends_the_call() {
 
 #[test]
 fn authenticated_name_applies_to_new_sessions() {
-    let mut bed = Bed::new(standalone(), "[login]\ndefault_realm = 'isp.example'\nstrip_realm = true\n");
+    let login = "[login]\ndefault_realm = 'isp.example'\nstrip_realm = true\n";
+    let mut bed = Bed::new(standalone(), &format!("{login}[accounting]\nauthenticated_name = false\n"));
     let before = bed.dial("ada");
-    bed.node.edit(1, |config| format!("{config}[accounting]\nauthenticated_name = true\n"));
+    bed.node.edit(1, |config| config.replace("authenticated_name = false", ""));
     let after = ["bob", "kim@elsewhere", "eve+name=chosen+"].map(|user| bed.dial(user));
     bed.node.edit(1, |config| config.replace("isp.example", "new.example"));
     after.into_iter().chain([before]).for_each(|call| bed.lac.hang_up(call.get()));
@@ -188,8 +189,7 @@ fn authenticated_name_applies_to_new_sessions() {
 
 #[test]
 fn a_redial_with_another_stripped_realm_waits_for_the_stop() {
-    let mut bed =
-        Bed::new(standalone(), "[login]\nstrip_realm = true\n[accounting]\nauthenticated_name = true\n");
+    let mut bed = Bed::new(standalone(), "[login]\nstrip_realm = true\n");
     let call = bed.dial("ada@one");
     bed.record(START, "ada");
     bed.lac.hang_up(call.get());
@@ -199,13 +199,13 @@ fn a_redial_with_another_stripped_realm_waits_for_the_stop() {
 
 #[test]
 fn only_a_call_that_fails_after_its_accept_gets_a_stop_without_a_start() {
-    let mut bed = Bed::new(standalone(), "");
+    let mut bed = Bed::new(standalone(), "[accounting]\nstop_failed_logins = false\n");
     let refuse = |bed: &mut Bed, user| {
         let call = bed.place_call(user);
         assert!(!bed.is_accepted(call), "{user}");
     };
-    refuse(&mut bed, "by-default+policy=unknown");
-    bed.node.edit(1, |config| format!("{config}[accounting]\nstop_failed_logins = true\n"));
+    refuse(&mut bed, "switched-off+policy=unknown");
+    bed.node.edit(1, |config| config.replace("stop_failed_logins = false", ""));
     refuse(&mut bed, "suspended");
     let online = bed.dial("ada+198.51.100.7");
     for user in ["bob+198.51.100.7+policy=unknown", "address-in-use+198.51.100.7"] {

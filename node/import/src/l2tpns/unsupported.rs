@@ -92,11 +92,7 @@ const CHANGED_PLUGINS: &[UnsupportedNames] = &[
         "l2tpns put subscribers whom RADIUS rejected into the walled garden; to keep that, write the garden as a \
          [[filter]] and set [[lac]] reject_policy (see docs/radius.md#unverified-sessions)",
     ),
-    (
-        &["stripdomain"],
-        "becomes [login] strip_realm, which applies to Access-Requests. Accounting carries the full user \
-         name, unless the Access-Accept has a User-Name or [accounting] authenticated_name is set",
-    ),
+    (&["stripdomain"], "becomes [login] strip_realm, which applies to Access-Requests and to accounting"),
     (
         &["throttlectl"],
         "Holdfast has no nsctl; to throttle a session, send a CoA-Request with a rate limit (see \

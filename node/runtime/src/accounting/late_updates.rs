@@ -43,8 +43,8 @@ impl AccountingDeliveryTask {
         };
         let policy = match self.common.config.load().accounting.repeat_stop {
             _ if is_flushing => HeldStopPolicy::Flush,
-            Some(true) => HeldStopPolicy::Repeat,
-            Some(false) | None => HeldStopPolicy::Once,
+            Some(true) | None => HeldStopPolicy::Repeat,
+            Some(false) => HeldStopPolicy::Once,
         };
         sender.set_held_stop_policy(now, clock::unix().as_secs(), policy);
         for event in sender.take_stop_events() {

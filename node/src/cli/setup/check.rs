@@ -5,7 +5,6 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use holdfast_cluster::limits::ROLLBACK_VERSION;
-use holdfast_config::sections::accounting::unset_key_warnings;
 use holdfast_config::{
     Config, LoadError, Location, PoolConfig, ValidationError, environment, is_host, stray_variables,
 };
@@ -65,7 +64,6 @@ pub(crate) fn check(file: &Path, other_host: bool, for_rollback: bool, json: boo
     }
     live.iter().for_each(print_warning);
     config.no_dns().iter().for_each(print_warning);
-    unset_key_warnings(&config).iter().for_each(print_warning);
     if json {
         return Ok(());
     }

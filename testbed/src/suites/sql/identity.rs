@@ -23,8 +23,7 @@ pub(super) const LONG_TESTS: &[Test] = &[
     Test {
         name: "a login without the default realm is limited and billed, and failed logins hold no lease",
         setup: Setup {
-            config: "[login]\ndefault_realm = 'isp.example'\n\
-                     [accounting]\nauthenticated_name = true\nstop_failed_logins = true\n",
+            config: "[login]\ndefault_realm = 'isp.example'\n",
             addresses: 3,
             ..Setup::STANDALONE
         },

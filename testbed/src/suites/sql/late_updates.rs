@@ -12,26 +12,22 @@ use super::subscribers::Call;
 pub(super) const LONG_TESTS: &[Test] = &[
     Test {
         name: "a late update of a dead node does not lower the bill, and the Stop is sent once",
-        setup: Setup {
-            config: "[accounting]\ninterim_interval = \"1m\"",
-            radius: &[SLOW_UPDATES],
-            ..Setup::CLUSTER
-        },
+        setup: Setup { config: FREQUENT_UPDATES, radius: &[SLOW_UPDATES], ..Setup::CLUSTER },
         run: held_through_failover,
     },
     Test {
         name: "a late update does not reject a redial, and the repeated Stop keeps the new lease",
-        setup: Setup { config: REPEAT, radius: &[SLOW_UPDATES, LEASE_PER_LINE], ..Setup::CLUSTER },
+        setup: Setup { config: FREQUENT_UPDATES, radius: &[SLOW_UPDATES, LEASE_PER_LINE], ..Setup::CLUSTER },
         run: repeated_after_redial,
     },
     Test {
         name: "a late update from before a restart does not lower the bill",
-        setup: Setup { config: REPEAT, radius: &[SLOW_UPDATES], ..Setup::STANDALONE },
+        setup: Setup { config: FREQUENT_UPDATES, radius: &[SLOW_UPDATES], ..Setup::STANDALONE },
         run: repeated_after_restart,
     },
 ];
 
-const REPEAT: &str = "[accounting]\ninterim_interval = \"1m\"\nrepeat_stop = true";
+const FREQUENT_UPDATES: &str = "[accounting]\ninterim_interval = \"1m\"";
 const SLOW_UPDATES: ConfigEdit<'_> = (
     "sites-available/default",
     "\npreacct {",

@@ -153,7 +153,7 @@ fn on_reply(
         return None;
     }
     if let LoginDecision::Accept(profile) = &mut reading.decision
-        && config.accounting.authenticated_name == Some(true)
+        && config.accounting.authenticated_name.unwrap_or(true)
         && packet.first(attribute::USER_NAME).is_none()
     {
         let name = Some(config.login.radius_name(&request.name)).filter(|name| *name != request.name);

@@ -72,7 +72,7 @@ pub(crate) fn note_answer(
     answered: &AccessRequestResult,
 ) {
     let (config, directory) = (shard.shared.config.load(), &shard.shared.directory);
-    if config.accounting.stop_failed_logins == Some(true)
+    if config.accounting.stop_failed_logins.unwrap_or(true)
         && let RadiusOutcome::Reply { group, octets, .. } = &answered.answer
         && Packet::parse(octets).is_ok_and(|reply| reply.code() == Code::ACCESS_ACCEPT)
         && stored_nas::accounting_server(&config, group).is_some()

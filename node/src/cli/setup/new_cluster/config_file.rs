@@ -43,11 +43,7 @@ name = "carrier"
 
 {ppp}
 {pool}
-{nas}{radius}[accounting]
-stop_failed_logins = true
-repeat_stop = true
-
-# Subscribers cannot reach these networks, nor the members, their routers and the LACs.
+{nas}{radius}# Subscribers cannot reach these networks, nor the members, their routers and the LACs.
 [protect]
 {protected}
 # Metrics (port 9701) and the console (port 9702), on each member's address.
