@@ -1,5 +1,5 @@
-//! Decides how a node with an empty data directory starts under `[cluster] automatic`: it bootstraps the
-//! cluster together with the other nodes, or joins a running cluster.
+//! Decides how a node with an empty data directory starts: it bootstraps the cluster together with all other
+//! nodes, or joins a running cluster.
 //!
 //! The node queries the other nodes before it takes part in Raft. It uses separate connections and reopens
 //! them periodically, because members report their membership history only when they connect.
@@ -65,7 +65,7 @@ pub(crate) async fn should_join(
         };
         let reports = ReportedMemberships::default();
         let peers = PeerTransport::start(peers, reports.clone())?;
-        let finding = wait_for_decision(me, boot, &others, &peers, &reports, waits).await;
+        let finding = wait_for_decision(config, boot, &others, &peers, &reports, waits).await;
         // `stop` blocks until the transport's thread has exited.
         let _ = tokio::task::spawn_blocking(move || peers.stop()).await;
         match finding {
@@ -79,16 +79,20 @@ pub(crate) async fn should_join(
 /// Evaluates the other nodes' reports for up to `RECONNECT_INTERVAL`. Returns early when the node can
 /// bootstrap or join.
 async fn wait_for_decision(
-    me: NodeId,
+    config: &Config,
     boot: u64,
     others: &BTreeSet<NodeId>,
     peers: &PeersHandle,
     reports: &ReportedMemberships,
     waits: &StartupStatus,
 ) -> BootstrapDecision {
-    let until = Instant::now() + RECONNECT_INTERVAL;
+    let (me, until) = (config.node.id, Instant::now() + RECONNECT_INTERVAL);
     loop {
-        let finding = decide(me, others, &reports.snapshot());
+        let finding = match decide(me, others, &reports.snapshot()) {
+            // Nobody would add this node again. `cluster_identity_check` refuses the start, and names the remedy.
+            BootstrapDecision::LostDisk if !config.is_automatic() => BootstrapDecision::Bootstrap,
+            finding => finding,
+        };
         waits.set_wait_reason(finding.wait_reason(me));
         if finding == BootstrapDecision::LostDisk {
             let join = JoinRequest { boot, has_lost: true };

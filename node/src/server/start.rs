@@ -449,6 +449,9 @@ async fn enter_cluster(
             rolling_restart::expect_share(&config.node.data_dir);
             bootstrap::should_join(config, metrics, &front.waits).await?
         }
+        Some(cluster) if !cluster.join && is_fresh(&log) => {
+            bootstrap::should_join(config, metrics, &front.waits).await?
+        }
         cluster => cluster.as_ref().is_some_and(|cluster| cluster.join),
     };
     // Read the log's cluster generation now, because it is the first thing that this node sends to the other
