@@ -484,6 +484,11 @@ impl ApiBackend for NodeBackend {
         Ok(self.shared.directory.sessions() as u64)
     }
 
+    async fn disconnect_outcome(&self) -> Result<(), ApiError> {
+        let outcome = self.shared.table.published().accounting.at_shutdown.wait().await;
+        outcome.clone().map_err(|left| ApiError::new(ErrorCode::Unavailable, left))
+    }
+
     async fn reload(&self) -> Result<ReloadReport, ApiError> {
         self.reload_on_request().await
     }

@@ -104,8 +104,12 @@ fn stop(node: &NodeArgs, disconnect: bool, options: RequestOptions, json: bool) 
         _ => Err(unexpected_reply()),
     })?;
     let sessions = sessions.ok_or_else(unexpected_reply)?;
+    let error = disconnect.then(|| client.shutdown_error(SHUTDOWN_TIMEOUT)).flatten();
     if !client.wait_for_end(SHUTDOWN_TIMEOUT) {
         return Err(still_running());
+    }
+    if let Some(error) = error {
+        return Err(CliError::Failure(format!("the node has stopped, but {}", error.message)));
     }
     if json {
         let report =

@@ -100,6 +100,15 @@ impl Client {
         }
     }
 
+    /// Waits for the error that a stopping node sends if Stops are left, or else for its exit.
+    pub fn shutdown_error(&mut self, timeout: Duration) -> Option<ApiError> {
+        self.reader.get_ref().set_read_timeout(Some(timeout)).ok()?;
+        match self.receive() {
+            Ok(Reply::Error(error)) => Some(error),
+            _ => None,
+        }
+    }
+
     /// Waits until the node exits and thereby closes the connection. Returns `false` if the timeout
     /// `timeout` expires first.
     pub fn wait_for_end(&mut self, timeout: Duration) -> bool {

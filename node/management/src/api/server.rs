@@ -128,6 +128,11 @@ pub trait ApiBackend: Send + Sync + 'static {
         with_packets: bool,
     ) -> impl Future<Output = Result<mpsc::Receiver<TraceLine>, ApiError>> + Send;
 
+    /// Waits until a node that disconnects its sessions has finished, and fails if Stops are left.
+    fn disconnect_outcome(&self) -> impl Future<Output = Result<(), ApiError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
     /// Deletes a user's stored data, and returns [`Reply::Forgotten`].
     fn forget(&self, user: &str) -> impl Future<Output = Result<Reply, ApiError>> + Send;
 
@@ -279,7 +284,9 @@ async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io
             return Ok(());
         }
         let oversized = line.len() as u64 == MAX_REQUEST && !line.ends_with(b"\n");
-        let outcome = match admit(&line, oversized, backend).await {
+        let request = admit(&line, oversized, backend).await;
+        let disconnects = matches!(request, Ok(Request::Shutdown { disconnect: true }));
+        let outcome = match request {
             Ok(request) => {
                 audit::log_request(operator, &request);
                 if matches!(request, Request::Shutdown { .. }) {
@@ -298,6 +305,13 @@ async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io
         };
         writer.send(&last).await?;
         writer.flush().await?;
+        if disconnects
+            && matches!(last, Reply::End { .. })
+            && let Err(error) = backend.disconnect_outcome().await
+        {
+            writer.send(&Reply::Error(error)).await?;
+            writer.flush().await?;
+        }
         if oversized {
             return Ok(());
         }

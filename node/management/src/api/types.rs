@@ -121,7 +121,8 @@ pub enum Request {
         /// A tunnel with all its sessions, or one session.
         id: TunnelOrSessionId,
     },
-    /// Stops the daemon. Answered by [`Reply::ShuttingDown`], after which the process exits.
+    /// Stops the daemon. Answered by [`Reply::ShuttingDown`], after which the process exits. If Stops are
+    /// left after a disconnect, a [`Reply::Error`] comes just before the exit.
     Shutdown {
         /// Whether to disconnect the sessions cleanly instead of keeping them for the next start.
         disconnect: bool,

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_aaa::accounting::Request;
+use holdfast_aaa::accounting::{Request, server_group};
 use holdfast_io::clock;
 use tokio::time::{Instant, sleep};
 
@@ -36,6 +36,8 @@ struct RemainingAccountingWork {
     records: usize,
     /// Pending records of this node.
     own_records: usize,
+    /// Sessions of this node that could not be ended, and whose Stop is therefore still to come.
+    own_sessions: usize,
 }
 
 /// Waits until the Stops of the ended sessions are confirmed, and sends Accounting-Off if the whole cluster
@@ -43,6 +45,11 @@ struct RemainingAccountingWork {
 ///
 /// `others` is the additional time to wait for other nodes that are also stopping.
 pub async fn flush_at_shutdown(common: &RuntimeHandles, radius: &Arc<RadiusHandle>, others: Duration) {
+    let _ = common.table.published().accounting.at_shutdown.set(flush(common, radius, others).await);
+}
+
+/// The error says what is left.
+async fn flush(common: &RuntimeHandles, radius: &Arc<RadiusHandle>, others: Duration) -> Result<(), String> {
     common.table.published().accounting.delivery.lock().is_flushing = true;
     let started = Instant::now();
     let (own_end, whole_end) = (started + STOPS_TIMEOUT, started + STOPS_TIMEOUT + others);
@@ -50,9 +57,8 @@ pub async fn flush_at_shutdown(common: &RuntimeHandles, radius: &Arc<RadiusHandl
         sleep(POLL_INTERVAL).await;
     }
     loop {
-        let Some(left) = count_remaining(common).await else {
-            return;
-        };
+        let left = count_remaining(common).await;
+        let left = left.ok_or("its session table has failed, so Stops may be undelivered; check its log")?;
         let now = Instant::now();
         if left.sessions == 0 && left.records == 0 {
             break;
@@ -62,21 +68,26 @@ pub async fn flush_at_shutdown(common: &RuntimeHandles, radius: &Arc<RadiusHandl
             sleep(POLL_INTERVAL).await;
             continue;
         }
-        if left.own_records > 0 {
-            let records = left.own_records;
-            tracing::warn!(
-                target: LOG_TARGET,
-                records,
-                "no server has acknowledged the pending accounting records; they are kept for the next \
-                 start"
-            );
+        let RemainingAccountingWork { own_records: records, own_sessions: sessions, .. } = left;
+        if records + sessions == 0 {
+            return Ok(());
         }
-        return;
+        tracing::warn!(
+            target: LOG_TARGET,
+            records,
+            sessions,
+            "no server has acknowledged the pending accounting records; they are kept for the next start"
+        );
+        return Err(format!(
+            "accounting is incomplete (undelivered records: {records}, sessions without a Stop: {sessions}). Keep the \
+             data directory, restore the accounting servers and the quorum, start the node, and repeat this command"
+        ));
     }
     let sends_off = common.members.is_none() || common.table.published().leads();
     if sends_off && is_cluster_stopping(common) {
         send_accounting_off(common, radius).await;
     }
+    Ok(())
 }
 
 /// Returns whether the whole cluster stops, which means that no other member could take over.
@@ -98,6 +109,11 @@ async fn count_remaining(common: &RuntimeHandles) -> Option<RemainingAccountingW
         own_records: {
             let published = own.table.published();
             table.outbox().filter(|record| published.owns(record.tunnel)).count()
+        },
+        own_sessions: {
+            let tunnels = table.tunnels().filter(|(tunnel, _)| own.table.published().owns(*tunnel));
+            let rows = tunnels.flat_map(|(_, tunnel)| tunnel.sessions());
+            rows.filter(|(_, row)| server_group(row).is_some()).count()
         },
     };
     common.table.ask(remaining).await

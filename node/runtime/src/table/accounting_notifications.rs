@@ -11,7 +11,7 @@ use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_cluster::{Effect, Table, panics};
 use holdfast_protocol::SessionIds;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SetOnce};
 
 use super::delivery_state::SharedDeliveryState;
 use super::indexes::pending_stops::PendingStopIndex;
@@ -36,6 +36,8 @@ pub struct AccountingSchedule {
     pub pending_stops: PendingStopIndex,
     /// What other tasks exchange with the task that delivers the records.
     pub delivery: Arc<SharedDeliveryState>,
+    /// The result of `shutdown --disconnect`. The error says which records are left.
+    pub at_shutdown: SetOnce<Result<(), String>>,
 }
 
 /// The Stops among this many recent records are remembered. The map is pruned at twice this size.
