@@ -22,6 +22,7 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_dataplane::{SharedSessionState, SharedTunnelState, inner_mtu};
 use holdfast_lns::admission::redial_throttle::ActiveCallGuard;
 use holdfast_lns::rows::mppe;
+use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{Command, Session};
 use holdfast_lns::tunnel::SessionRequest;
@@ -130,8 +131,8 @@ pub struct SessionEngine {
     is_stuck_in_ncp: bool,
     /// The session is being ended because of its expiry date.
     has_expired: bool,
-    /// The login has gone ahead although RADIUS has not acknowledged the Stop of the user's last session.
-    is_earlier_stop_pending: bool,
+    /// The traffic in the user's Stops that RADIUS had not confirmed at the login. Boxed, because it is rare.
+    unbilled: Option<Box<Usage>>,
     config: super::reloads::FollowedConfig,
     /// Set if the session is switched to another LNS, or the search for one is running.
     switched: Option<Box<SwitchedSession>>,
@@ -243,7 +244,7 @@ impl SessionEngine {
             given_up: false,
             is_stuck_in_ncp: false,
             has_expired: false,
-            is_earlier_stop_pending: false,
+            unbilled: None,
             config: Default::default(),
             switched: None,
         }
@@ -555,7 +556,7 @@ impl SessionEngine {
             }
             SessionCommand::Trace(text) => self.trace(|| SessionEvent::Words(text.to_owned())),
             SessionCommand::Judged(answered) => self.on_radius_answer(&answered),
-            SessionCommand::EarlierStop { login, is_pending } => self.on_earlier_stop(login, is_pending),
+            SessionCommand::EarlierStop { login, pending } => self.on_earlier_stop(login, pending),
             SessionCommand::Refused(refused) => self.on_refused(*refused),
             SessionCommand::ReserveSequence if is_switched => self.reserve_switched_sequence(),
             SessionCommand::ReserveSequence => self.run(|core, now| core.reserve_sequence(now)),

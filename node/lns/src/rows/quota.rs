@@ -18,6 +18,17 @@ pub struct Usage {
     pub down: u64,
 }
 
+impl Usage {
+    /// Stands for traffic whose amount is not known yet. It uses up every quota.
+    pub const UNKNOWN: Self = Self { up: u64::MAX, down: u64::MAX };
+
+    /// The sum in each direction.
+    #[must_use]
+    pub fn saturating_add(self, other: Self) -> Self {
+        Self { up: self.up.saturating_add(other.up), down: self.down.saturating_add(other.down) }
+    }
+}
+
 /// The limits that a RADIUS packet sets, in bytes. 0 removes a limit, and `None` leaves it unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -73,6 +84,18 @@ pub fn balances(quota: &Quota, usage: Usage) -> impl Iterator<Item = Balance> + 
 /// The first limit that is used up, if any.
 pub fn used_up(quota: &Quota, usage: Usage) -> Option<Balance> {
     balances(quota, usage).find(|balance| balance.left == 0)
+}
+
+/// Lowers the limits by traffic that the server may not know of. Returns `None` if nothing is left of one.
+pub fn deduct(mut quota: Quota, unbilled: Usage) -> Option<Quota> {
+    let lower = |limit: u64, bytes: u64| match limit {
+        0 => Some(0),
+        _ => limit.checked_sub(bytes).filter(|left| *left > 0),
+    };
+    quota.up = lower(quota.up, unbilled.up)?;
+    quota.down = lower(quota.down, unbilled.down)?;
+    quota.total = lower(quota.total, unbilled.up.saturating_add(unbilled.down))?;
+    Some(quota)
 }
 
 /// Whether the session has the quota policy.

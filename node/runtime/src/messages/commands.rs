@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use holdfast_cluster::records::{Reason, Silence, Why};
 use holdfast_lns::rows::ethernet::PseudowireSettings;
+use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::session::CallSetupProgress;
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::terminate_cause;
@@ -102,8 +103,8 @@ pub enum SessionCommand {
     EarlierStop {
         /// Identifies the login attempt that sent the query.
         login: u64,
-        /// `true` if the Stop is not confirmed yet.
-        is_pending: bool,
+        /// The traffic in the pending Stops, or `None` if there are none.
+        pending: Option<Usage>,
     },
     /// End the session unless its subscriber answers an LCP echo. The subscriber seems to be redialling.
     Probe,

@@ -144,3 +144,37 @@ mod long {
         }
     }
 }
+
+#[test]
+fn unconfirmed_stops_are_deducted_from_the_next_quota() {
+    let cluster = crate::members::finalize::standalone();
+    let server = MockRadius::accepting_all(&cluster.address(0), |reply| {
+        reply.vendor(vendor::MIKROTIK, 17, &((LIMIT * PING_BYTES) as u32).to_be_bytes());
+    });
+    let file = cluster.path("1.toml");
+    let config = std::fs::read_to_string(&file).unwrap() + &crate::accounting::radius_section(&server);
+    std::fs::write(&file, config).unwrap();
+    let _daemon = cluster.start(1);
+    let why = || text(&cluster.holdfast(&["why", USER, "--config", "1.toml"]).stdout);
+    server.set_silent(true);
+
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    let first = u64::from(line.ping_evenly(&cluster, &[1]));
+    line.hang_up();
+    line.until_acknowledged(&cluster);
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    let sessions = cluster.holdfast(&["sessions", "--json", "--config", "1.toml"]).stdout;
+    let limit = ((LIMIT - first) * PING_BYTES).to_string();
+    assert!(first > 0 && text(&sessions).contains(&limit), "{limit}: {}", text(&sessions));
+
+    cluster.until("the rest is used up", || {
+        line.ping_once(&cluster, &[1]);
+        line.is_cleared()
+    });
+    let mut lac = crate::test_lac::connect_lac(&cluster.address(1), 7);
+    lac.until("the tunnel is up", |caller| caller.lac.established);
+    let call = lac.place_call(1);
+    lac.lac.call(call).client = holdfast_ppp_client::Client::new(USER, 1);
+    lac.until("the login is refused", |caller| caller.lac.call(call).over);
+    cluster.until("why names the cause", || why().contains("whose Stops RADIUS has not confirmed"));
+}

@@ -1,5 +1,5 @@
 //! Delays a login until RADIUS knows that the user's earlier sessions have ended. Otherwise a session limit would keep
-//! the subscriber out, and a prepaid volume would be granted twice.
+//! the subscriber out. If the wait times out, the traffic in the pending Stops is deducted from the new quota.
 //!
 //! If the CPE has lost power or the line was interrupted, the earlier session is still open, and keepalives would end
 //! it only after minutes. Its owner therefore probes it first, and ends it after 2 s without a reply.
@@ -9,15 +9,15 @@
 //!            --> pending Stops? wait for the server's reply --> authenticate
 //! ```
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_cluster::Table;
 use holdfast_cluster::records::SessionRow;
 use holdfast_cluster::table::Owed;
 use holdfast_lns::admission::redial_throttle::ActiveCallGuard;
+use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::rows::session_kind::{PppRole, SessionKind};
 use holdfast_lns::session::LIVENESS_TIMEOUT;
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -37,6 +37,8 @@ const TOTAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// A name with this many open sessions is shared by many subscribers. Its logins do not wait for the PPP termination
 /// or the Stops of other lines.
 const SHARED_NAME_SESSIONS: u32 = 8;
+/// A login looks at this many of its user's Stops. If there are more, their traffic is unknown.
+const STOPS_MAX: usize = 256;
 /// The first and the longest polling interval. The interval grows because thousands of logins wait at once after an
 /// outage.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -66,8 +68,10 @@ pub(crate) struct StaleSessionCheck {
     /// The end of the current phase.
     until: Duration,
     pause: Duration,
-    /// Whether all pending Stops had their final counters at the last query, so that only RADIUS is awaited.
-    are_stops_final: Arc<AtomicBool>,
+    /// Whether an earlier session was still terminating when the wait for it ended.
+    lacks_stop: bool,
+    /// The traffic in the Stops that were pending at the last query.
+    pending: Option<Usage>,
 }
 
 #[derive(Debug)]
@@ -75,7 +79,7 @@ enum Phase {
     Probing(SessionIds, Arc<SessionRow>),
     Terminating(Vec<SessionIds>),
     /// The sequence numbers of the Stops.
-    Stops(Vec<u64>),
+    Stops(BTreeSet<u64>),
 }
 
 /// What the login does next.
@@ -88,8 +92,8 @@ pub(crate) enum StaleSessionAction {
     Settled,
 }
 
-/// Returns whether one of the awaited Stops is still pending.
-pub(crate) type StopQuery = Box<dyn FnOnce(&Table) -> bool + Send>;
+/// Returns the traffic in the awaited Stops, or `None` if none is pending.
+pub(crate) type StopQuery = Box<dyn FnOnce(&Table) -> Option<Usage> + Send>;
 
 impl StaleSessionCheck {
     /// Probes the user's open session on the line of `call`, if there is one.
@@ -104,11 +108,12 @@ impl StaleSessionCheck {
             shared: shared.clone(),
             call,
             spellings: shared.subscribers.users.load().same_user().spellings(name),
-            phase: Phase::Stops(Vec::new()),
+            phase: Phase::Stops(BTreeSet::new()),
             began_at,
             until: began_at + PROBE_TIMEOUT,
             pause: MIN_POLL_INTERVAL,
-            are_stops_final: Arc::default(),
+            lacks_stop: false,
+            pending: None,
         };
         let earlier = find_earlier_session(shared, call, row, &check.spellings);
         // With `strip_realm`, the server counts the sessions under all realms for one account.
@@ -155,11 +160,14 @@ impl StaleSessionCheck {
                 Phase::Terminating(self.terminating_sessions())
             }
             Phase::Terminating(sessions) => {
-                if has_time && sessions.iter().any(|ids| directory.session(ids.0, ids.1).is_some()) {
+                self.lacks_stop = sessions.iter().any(|ids| directory.session(ids.0, ids.1).is_some());
+                if has_time && self.lacks_stop {
                     return self.back_off();
                 }
-                let stops =
-                    self.spellings.iter().flat_map(|name| published.accounting.pending_stops.stops(name));
+                let stops = self
+                    .spellings
+                    .iter()
+                    .flat_map(|name| published.accounting.pending_stops.stops(name, STOPS_MAX));
                 Phase::Stops(stops.collect())
             }
             Phase::Stops(stops) if stops.is_empty() => return StaleSessionAction::Settled,
@@ -169,9 +177,16 @@ impl StaleSessionCheck {
         self.poll()
     }
 
-    pub(crate) fn handle_stop(&mut self, is_pending: bool) -> StaleSessionAction {
-        let now = self.shared.now().monotonic;
-        if self.are_stops_final.load(Relaxed) {
+    /// The traffic of the user's earlier sessions that RADIUS may not know of, or `None` if it has all their Stops.
+    pub(crate) fn unbilled(&self) -> Option<Usage> {
+        self.lacks_stop.then_some(Usage::UNKNOWN).or(self.pending)
+    }
+
+    pub(crate) fn handle_stop(&mut self, pending: Option<Usage>) -> StaleSessionAction {
+        let (now, is_pending) = (self.shared.now().monotonic, pending.is_some());
+        self.pending = pending;
+        // Once all Stops have their final counters, only RADIUS is awaited.
+        if pending != Some(Usage::UNKNOWN) {
             self.until = self.until.min(now + ACCOUNTING_STOP_TIMEOUT);
         }
         if is_pending && now < self.until {
@@ -191,9 +206,8 @@ impl StaleSessionCheck {
         self.spellings.iter().flat_map(|name| index.terminating(name)).filter(matters).collect()
     }
 
-    fn stop_query(&self, stops: Vec<u64>) -> StopQuery {
-        let (shared, are_final) = (self.shared.clone(), self.are_stops_final.clone());
-        let call = self.call;
+    fn stop_query(&self, stops: BTreeSet<u64>) -> StopQuery {
+        let (shared, call) = (self.shared.clone(), self.call);
         Box::new(move |table| {
             let index = &shared.table.published().accounting.pending_stops;
             let stored = stops.iter().filter_map(|sequence| table.owed(*sequence));
@@ -202,8 +216,11 @@ impl StaleSessionCheck {
             };
             let pending =
                 Vec::from_iter(stored.filter(|stop| matters(stop) && index.wait_for(stop.sequence)));
-            are_final.store(pending.iter().all(|stop| stop.traffic.is_some()), Relaxed);
-            !pending.is_empty()
+            let traffic = |stop: &&Arc<Owed>| match stop.traffic.filter(|_| pending.len() < STOPS_MAX) {
+                Some(traffic) => Usage { up: traffic.input_octets, down: traffic.output_octets },
+                None => Usage::UNKNOWN,
+            };
+            pending.iter().map(traffic).reduce(Usage::saturating_add)
         })
     }
 

@@ -14,6 +14,7 @@ use std::time::Duration;
 use holdfast_aaa::radius::client::DiscardedReply;
 use holdfast_cluster::records::{PppRow, Reason, Why};
 use holdfast_lns::reason;
+use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{AuthorizedLogin, CallSetupPhase, CallSetupProgress, LoginDenial, Session};
 use holdfast_lns::tunnel::SessionRequest;
@@ -154,12 +155,11 @@ impl SessionEngine {
         }
     }
 
-    pub(super) fn on_earlier_stop(&mut self, number: u64, is_pending: bool) {
+    pub(super) fn on_earlier_stop(&mut self, number: u64, pending: Option<Usage>) {
         if let Some(login) = self.take_login(number)
             && let LoginState::Settling(request, mut settling) = login.state
         {
-            self.is_earlier_stop_pending = is_pending;
-            let next = settling.handle_stop(is_pending);
+            let next = settling.handle_stop(pending);
             self.continue_earlier_check((number, login.serial), request, settling, next);
         }
     }
@@ -244,6 +244,7 @@ impl SessionEngine {
         if let Ok(grant) = &mut decision {
             self.set_quota_base(&mut grant.profile);
             self.make_expiry_storable(&mut grant.profile);
+            decision = self.deduct_unbilled(&mut grant.profile).and(decision);
         }
         match decision {
             Ok(grant) if !grant.profile.next.is_empty() => {
@@ -379,9 +380,9 @@ impl SessionEngine {
             }
             StaleSessionAction::CheckStops(query) => match self.query_stop(login.0, query) {
                 true => self.store_login(login, LoginState::Settling(request, settling)),
-                false => self.check_credentials(login, request),
+                false => self.check_credentials(login, request, Some(Usage::UNKNOWN)),
             },
-            StaleSessionAction::Settled => self.check_credentials(login, request),
+            StaleSessionAction::Settled => self.check_credentials(login, request, settling.unbilled()),
         }
     }
 
@@ -389,12 +390,17 @@ impl SessionEngine {
     fn query_stop(&self, login: u64, query: StopQuery) -> bool {
         let (shared, ids) = (self.shard.shared.clone(), self.ids());
         self.shard.shared.table.query(move |table| {
-            let is_pending = query(table);
-            shared.order_session(ids, SessionCommand::EarlierStop { login, is_pending });
+            shared.order_session(ids, SessionCommand::EarlierStop { login, pending: query(table) });
         })
     }
 
-    fn check_credentials(&mut self, (number, serial): (u64, u32), request: Box<AuthRequest>) {
+    fn check_credentials(
+        &mut self,
+        (number, serial): (u64, u32),
+        request: Box<AuthRequest>,
+        unbilled: Option<Usage>,
+    ) {
+        self.unbilled = unbilled.map(Box::new);
         let candidate = self.candidate(&request);
         let Some(core) = self.core().filter(|_| self.shard.has_session(self.ids())) else {
             return;

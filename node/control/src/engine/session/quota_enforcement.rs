@@ -7,6 +7,7 @@ use holdfast_lns::reason;
 use holdfast_lns::rows::extension_changes::{EntryChange, ExtensionChanges};
 use holdfast_lns::rows::quota;
 use holdfast_lns::rows::terminating;
+use holdfast_lns::session::LoginDenial;
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_management::support::disconnect_reasons::QUOTA_USED_UP;
@@ -29,6 +30,24 @@ impl SessionEngine {
             let billed = counters.tally(&core.row().acct_session_id).billed;
             (quota.base_up, quota.base_down) = (billed.rx_octets, billed.tx_octets);
         }
+    }
+
+    /// Deducts the traffic of the user's pending Stops, because a server that lacks them grants their volume again.
+    /// The server may already know a part from Interim-Updates, so the quota can be too low but never too high.
+    pub(super) fn deduct_unbilled(&self, profile: &mut SubscriberProfile) -> Result<(), LoginDenial> {
+        if let Some(unbilled) = &self.unbilled
+            && let Some(granted) = &mut profile.quota
+        {
+            **granted = quota::deduct(Quota::clone(granted), **unbilled).ok_or_else(|| {
+                let detail =
+                    "the quota may be used up by earlier sessions whose Stops RADIUS has not confirmed";
+                LoginDenial {
+                    is_temporary: true,
+                    ..LoginDenial::new("Please try later", Why::Refused, detail)
+                }
+            })?;
+        }
+        Ok(())
     }
 
     /// Applies a change from a CoA-Request or a Disconnect-Request.

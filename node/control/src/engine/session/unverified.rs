@@ -71,7 +71,7 @@ impl SessionEngine {
         // A server that still counts the user's last session may well accept the next call.
         Packet::parse(octets)
             .ok()
-            .filter(|reply| reply.code() == Code::ACCESS_REJECT && !self.is_earlier_stop_pending)?;
+            .filter(|reply| reply.code() == Code::ACCESS_REJECT && self.unbilled.is_none())?;
         self.lac_with_policy(&self.shard.shared.config.load())?.unverified.reject_policy.as_ref()?;
         // Other calls need the place in the setup window.
         self.shard.starts.borrow_mut().finish(self.ids());

@@ -1,5 +1,5 @@
 //! Finds the sessions of a user that RADIUS may still count as online: those that are terminating, and those with a
-//! recent Stop record. Users are keyed by a hash of the name, because a collision only delays a login.
+//! pending Stop record. Users are keyed by a hash of the name, because a collision only delays a login.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +12,10 @@ use parking_lot::Mutex;
 
 use super::quotas::hash;
 
-/// A login waits for at most this many sessions of each kind. A name that many lines share has no tight session limit.
+/// A login waits for at most this many terminating sessions. A name that many lines share has no tight session limit.
 const PER_USER_MAX: usize = 8;
 
-/// The Stops among this many recent records are indexed. If an older one is pending, accounting is behind.
-const RECENT_RECORDS: u64 = 65_536;
-
-/// The terminating sessions and the recent Stops of all users with a RADIUS server group.
+/// The terminating sessions and the pending Stops of all users with a RADIUS server group.
 #[derive(Debug, Default)]
 pub struct PendingStopIndex(Mutex<State>);
 
@@ -42,12 +39,12 @@ struct ByUser<T> {
 impl PendingStopIndex {
     /// The user's sessions that are no longer open, but have no Stop yet.
     pub fn terminating(&self, user: &[u8]) -> Vec<SessionIds> {
-        self.0.lock().terminating.last_of(user)
+        self.0.lock().terminating.last_of(user, PER_USER_MAX)
     }
 
     /// The sequence numbers of the user's latest Stops. Only the table knows whether they are still pending.
-    pub fn stops(&self, user: &[u8]) -> Vec<u64> {
-        self.0.lock().stops.last_of(user)
+    pub fn stops(&self, user: &[u8], most: usize) -> Vec<u64> {
+        self.0.lock().stops.last_of(user, most)
     }
 
     /// Records that a login waits for a Stop. Returns `false` if it need not wait.
@@ -99,14 +96,14 @@ impl PendingStopIndex {
 
 impl State {
     fn read_outbox(&mut self, table: &Table) {
-        let oldest = table.outbox().next().map_or(table.next_owed(), |record| record.sequence);
-        let first = oldest.max(table.next_owed().saturating_sub(RECENT_RECORDS));
-        while let Some((&sequence, _)) = self.stops.users.range(..first).next() {
-            self.remove_stop(sequence);
+        // No effect reports that a record was delivered. Each sweep removes at least half of the entries, so the cost per
+        // record is constant.
+        if self.stops.users.len() > 2 * table.outbox_len() {
+            let delivered =
+                self.stops.users.keys().copied().filter(|sequence| table.owed(*sequence).is_none());
+            Vec::from_iter(delivered).into_iter().for_each(|sequence| self.remove_stop(sequence));
         }
-        for stop in
-            table.outbox_from(first.max(self.next)).filter(|record| record.kind == AccountingKind::Stop)
-        {
+        for stop in table.outbox_from(self.next).filter(|record| record.kind == AccountingKind::Stop) {
             self.stops.insert(stop.sequence, &stop.session);
         }
         self.next = table.next_owed();
@@ -142,9 +139,9 @@ impl<T: Copy + Ord> ByUser<T> {
         }
     }
 
-    fn last_of(&self, user: &[u8]) -> Vec<T> {
+    fn last_of(&self, user: &[u8], most: usize) -> Vec<T> {
         let user = hash(user);
         let items = self.items.range((user, None)..(user.saturating_add(1), None));
-        items.rev().take(PER_USER_MAX).filter_map(|(_, item)| *item).collect()
+        items.rev().take(most).filter_map(|(_, item)| *item).collect()
     }
 }
