@@ -146,14 +146,14 @@ groups:
         expr: increase(holdfast_accounting_dropped_total[10m]) + increase(holdfast_accounting_given_up_total[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "Accounting records were lost"
-          description: "The queue overflowed, or no RADIUS server acknowledged the records for 24 hours. Check the accounting servers."
+          summary: "Accounting records were lost, or moved to a file"
+          description: "The queue overflowed, or no RADIUS server acknowledged the records for 24 hours. Check the accounting servers, and replay the file that holdfast problems names."
       - alert: HoldfastAccountingDiscarded
         expr: increase(holdfast_accounting_no_server_total[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "Accounting records were discarded, because no node has their server group"
-          description: "Restore the group's [[radius]] sections. The log of {{ $labels.instance }} lists the records."
+          summary: "Accounting records were moved to a file, because no node has their server group"
+          description: "Replay the file in the directory undelivered on {{ $labels.instance }} with radclient."
       - alert: HoldfastLacking
         expr: holdfast_lacking == 1
         for: 1m

@@ -13,6 +13,7 @@
 
 pub mod failed_login;
 pub mod interim_schedule;
+pub mod radclient_text;
 pub mod record;
 pub mod sender;
 pub(crate) mod stop_delay;

@@ -35,6 +35,8 @@ pub fn become_only_member(config: &Config, survivor: Survivor<DiskLog>) -> Resul
     if survivor.members().all().len() > 1 {
         hold_down::begin(config, survivor.table()).map_err(|error| error.to_string())?;
     }
+    obsolete_data_dir::note_promotion(&config.node.data_dir, survivor.table())
+        .map_err(|error| error.to_string())?;
     obsolete_data_dir::unmark(&config.node.data_dir).map_err(|error| error.to_string())?;
     let mark = precedence(config.node.id, survivor.members(), rand::random());
     survivor.begin_alone(mark).map_err(|error| error.to_string())

@@ -16,7 +16,9 @@ mod client;
 pub(crate) mod counter_reporting;
 mod direct_delivery;
 mod interims;
+mod last_resort;
 mod late_updates;
+pub mod obsolete_table;
 pub mod outbox;
 mod relay;
 mod request_content;
@@ -24,12 +26,14 @@ mod routing;
 pub mod shutdown;
 mod stop_counter_collection;
 mod unanswered_records;
+pub mod undelivered;
 
 pub(crate) use client::{AccountingClient, AccountingFuture, AccountingOutcome};
 pub use counter_reporting::CounterCheckpoint;
 pub use direct_delivery::{DirectAccountingClient, interim_interval_s};
 pub use routing::DirectOrRelayedClient;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -95,6 +99,8 @@ struct AccountingDeliveryTask {
     /// Signals the first session's start. This cancels a pending Accounting-On, which would end that session
     /// at the server.
     first_session: watch::Sender<bool>,
+    /// When each server group last had accounting, on the table's clock. Earlier records are due even after a reload.
+    accounted_until_ms: BTreeMap<String, u64>,
     dropped: Option<u64>,
     unresponsive: Vec<String>,
     work: JoinSet<DeliveryJobResult>,
@@ -111,6 +117,7 @@ pub fn spawn_tasks(
     let delivery = Task::essential("accounting")
         .spawn(&context, |(common, checkpoint, client)| deliver_records(common, checkpoint, client));
     tasks.add(Phase::Stopping, delivery);
+    tasks.spawn(undelivered::TASK, common, undelivered::watch);
     tasks.spawn(counter_reporting::TASK, checkpoint, CounterCheckpoint::keep);
 }
 
@@ -135,6 +142,7 @@ pub(crate) async fn deliver_records(
         epochs_changed_at: Duration::ZERO,
         may_send_on: true,
         first_session: watch::Sender::new(false),
+        accounted_until_ms: BTreeMap::new(),
         dropped: None,
         unresponsive: Vec::new(),
         work: JoinSet::new(),
@@ -218,9 +226,14 @@ impl AccountingDeliveryTask {
     fn on_page(&mut self, page: OutboxPage) {
         self.maybe_send_accounting_on(&page);
         let (now, published) = (clock::since_boot(), self.common.table.published());
+        self.accounted_until_ms
+            .extend(self.client.groups().into_iter().map(|group| (group, published.table_ms())));
         self.outbox.handle_page(now, published, &page, |record| {
-            server_group(&record.session)
-                .filter(|group| self.client.accounts(group) || self.client.is_backlog(record))
+            let was_due =
+                |group| self.accounted_until_ms.get(group).is_some_and(|until| record.event_ms <= *until);
+            server_group(&record.session).filter(|group| {
+                self.client.accounts(group) || was_due(*group) || self.client.is_backlog(record)
+            })
         });
         self.common.metrics.set_current(Limit::AccountingOutbox, page.length as u64);
         self.note_dropped(page.dropped);
@@ -260,7 +273,7 @@ impl AccountingDeliveryTask {
     fn execute_command(&mut self, command: Command) {
         match command {
             Command::Send { key, group, request } => {
-                let delivery = contain_panic(|| self.deliver(key, &group, request));
+                let delivery = contain_panic(|| self.deliver_or_save(key, &group, request));
                 let first_session = matches!(key, RequestKey::On(_)).then(|| self.first_session.subscribe());
                 self.work.spawn(async move {
                     let outcome = match first_session {
@@ -295,7 +308,9 @@ impl AccountingDeliveryTask {
         let (now, sender) = (clock::since_boot(), &mut self.outbox.sender);
         match done {
             DeliveryJobResult::Sent(key, AccountingOutcome::Confirmed) => sender.answered(now, key),
-            DeliveryJobResult::Sent(key, AccountingOutcome::Unanswered) => sender.unanswered(now, key),
+            DeliveryJobResult::Sent(key, AccountingOutcome::Unanswered | AccountingOutcome::NoServer) => {
+                sender.unanswered(now, key)
+            }
             DeliveryJobResult::Sent(key, AccountingOutcome::Cancelled) => sender.cancelled(key),
             DeliveryJobResult::Sent(key, AccountingOutcome::Discarded) => sender.discarded(now, key),
             DeliveryJobResult::Sent(key, AccountingOutcome::Impossible(why)) => {
@@ -303,13 +318,8 @@ impl AccountingDeliveryTask {
                 throttled!(
                     error,
                     target: LOG_TARGET,
-                    record = match key {
-                        RequestKey::On(_) => "Accounting-On",
-                        RequestKey::Owed(_) => "Start or Stop",
-                        RequestKey::Interim(_) => "Interim-Update",
-                    },
                     %why,
-                    "cannot encode an accounting record; the record is skipped"
+                    "cannot encode an Interim-Update; it is skipped"
                 );
                 sender.answered(now, key);
             }
@@ -330,7 +340,6 @@ impl AccountingDeliveryTask {
             (Counter::AccountingDelivered, tally.delivered),
             (Counter::AccountingInterims, tally.interims),
             (Counter::AccountingUnanswered, tally.unanswered),
-            (Counter::AccountingGivenUp, tally.given_up),
             (Counter::AccountingInterimsDropped, tally.interims_dropped),
         ] {
             self.common.metrics.add(counter, by);
@@ -367,27 +376,16 @@ fn log_unanswered_record(notice: &IgnoredRecordWarning) {
         AccountingKind::Stop => "Stop",
     };
     let lasted = duration::format(notice.lasted);
-    match notice.given_up {
-        false => throttled!(
-            warn,
-            target: LOG_TARGET,
-            %session,
-            %user,
-            %group,
-            kind,
-            "an accounting record has been unanswered for {lasted}, although the servers of the group \
-             answer other records; retrying"
-        ),
-        true => tracing::error!(
-            target: LOG_TARGET,
-            %session,
-            %user,
-            %group,
-            kind,
-            "an accounting record is discarded: it was unanswered for {lasted}, although the servers of \
-             the group answered other records"
-        ),
-    }
+    throttled!(
+        warn,
+        target: LOG_TARGET,
+        %session,
+        %user,
+        %group,
+        kind,
+        "an accounting record has been unanswered for {lasted}, although the servers of the group answer other \
+         records; retrying"
+    );
 }
 
 /// Treats a request that panics as unanswered. A restart would meet the same record again, and never get to the others.

@@ -185,3 +185,32 @@ fn cluster_shutdown_sends_stop_records_and_then_accounting_off() {
     assert_eq!(server.records(OFF).len(), 1, "{}", cluster.logs());
     assert_eq!(server.status_sequence().last(), Some(&OFF), "{:?}", server.status_sequence());
 }
+
+#[test]
+fn shutdown_with_disconnect_fails_until_the_stops_are_delivered() {
+    let cluster = crate::members::finalize::standalone();
+    let (server, file) = (MockRadius::start(&cluster.address(0)), cluster.path("1.toml"));
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &radius_section(&server)).unwrap();
+    let daemon = cluster.start(1);
+    let mut line = PingingLac::dial(&cluster, 1, false);
+    wait_for_records(&cluster, &mut line, &server, START, 1);
+    server.set_silent(true);
+    let disconnect = || cluster.holdfast(&["shutdown", "--disconnect", "--config", "1.toml"]);
+    let failed = std::thread::scope(|scope| {
+        let command = scope.spawn(disconnect);
+        cluster.until("the command ends", || {
+            line.poll();
+            command.is_finished()
+        });
+        command.join().unwrap()
+    });
+    assert_eq!(failed.status.code(), Some(1), "{failed:?}");
+    assert!(String::from_utf8_lossy(&failed.stderr).contains("undelivered records: 1,"), "{failed:?}");
+    assert_eq!(daemon.end(), Some(0), "a supervisor must not start it again");
+
+    server.set_silent(false);
+    let _daemon = cluster.start(1);
+    cluster.until_all_groups_owned(1, &[1]);
+    cluster.until("the command succeeds", || disconnect().status.success());
+    assert_eq!(server.status_sequence().last(), Some(&OFF));
+}

@@ -29,7 +29,7 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 
 use self::ignored_records::RecordBackoff;
-pub use self::ignored_records::{IgnoredRecordWarning, UnansweredRecords};
+pub use self::ignored_records::{IGNORED_RECORD_TIMEOUT, IgnoredRecordWarning, UnansweredRecords};
 pub use self::late_updates::{DeliveryNotice, HeldStopPolicy, StopEvent};
 use self::late_updates::{LateUpdates, StopProgress};
 use self::server_group::{Flight, ServerGroup};
@@ -120,9 +120,6 @@ pub struct DeliveryCounts {
     pub unanswered: u64,
     /// Interim-Updates that were dropped unsent or got no reply.
     pub interims_dropped: u64,
-    /// Starts and Stops that were abandoned, because the servers kept ignoring them while answering other
-    /// records.
-    pub given_up: u64,
     /// Accounting-Ons given up because a session began first.
     pub on_given_up: u64,
 }

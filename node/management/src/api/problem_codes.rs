@@ -74,6 +74,8 @@ codes! {
     CertificateRevoked => "certificate_revoked", "The node's cluster certificate was revoked.";
     RadiusDown => "radius_down", "A RADIUS server does not answer.";
     RecordUnanswered => "record_unanswered", "A RADIUS server group does not acknowledge a particular accounting record.";
+    RecordsWithoutServer => "records_without_server", "Accounting records wait for a RADIUS group that has no accounting server.";
+    RecordsUndelivered => "records_undelivered", "A file has accounting records that could not be delivered.";
     RadiusUnreachable => "radius_unreachable", "A RADIUS server group answers other members, but not the node.";
     RadiusMissing => "radius_missing", "The node's configuration lacks RADIUS servers that the cluster uses.";
     TestAccountFails => "test_account_fails", "A RADIUS server rejects its test account, or does not answer it.";

@@ -14,6 +14,7 @@ use holdfast_io::clock;
 use holdfast_io::tasks::Task;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::accounting::CounterCheckpoint;
+use holdfast_runtime::accounting::undelivered;
 use holdfast_runtime::members::call_history_messages;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::ended_calls::{EndedCall, HistoryEvent, RefusedTunnelOrCall};
@@ -338,6 +339,7 @@ impl HistoryWriter {
         let outcome = scheduled
             .and(self.quality.forget(user))
             .and(self.timeline.forget(user))
+            .and(undelivered::forget(&data_dir, user))
             .and(deleted)
             .and_then(|calls| Ok((calls, table_backup_search::find_backup_with_user(&data_dir, user)?)));
         let text = match outcome {

@@ -6,11 +6,16 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use holdfast_cluster::NodeId;
+use holdfast_cluster::Table;
+use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::log::LOCK_FILE;
+use holdfast_cluster::replica::Survivor;
 use holdfast_config::Config;
 use holdfast_io::atomic_file;
+use holdfast_runtime::accounting::obsolete_table;
 use holdfast_runtime::peers::{Frame, Hello, PeerEventHandler};
 
 use super::hold_down;
@@ -19,6 +24,8 @@ const LOG_TARGET: &str = "holdfast::recovery::obsolete";
 
 /// The file is empty, so that it fits on a full disk.
 const MARKER: &str = "obsolete";
+/// Contains the time of this node's last promotion, in milliseconds of the table's elapsed time.
+const PROMOTED_AT: &str = "promoted-at";
 
 /// Whether a member has reported that this data directory is obsolete.
 pub fn is_marked(data_dir: &Path) -> bool {
@@ -61,7 +68,7 @@ pub fn move_to_backup(config: &Config) -> Result<(), String> {
     if !joins || !is_marked(data_dir) {
         return Ok(());
     }
-    let backup = move_table(data_dir).map_err(|error| {
+    let backup = save_bills(config).and_then(|()| move_table(data_dir)).map_err(|error| {
         format!(
             "cannot move the obsolete session table in {} aside: {error}; check that the directory is \
              writable and that no other daemon uses it",
@@ -74,6 +81,26 @@ pub fn move_to_backup(config: &Config) -> Result<(), String> {
         "moved the obsolete session table aside; this node joins the cluster as a new member"
     );
     Ok(())
+}
+
+pub(super) fn note_promotion(data_dir: &Path, table: &Table) -> io::Result<()> {
+    super::write_file(data_dir, PROMOTED_AT, &format!("{}\n", table.elapsed_ms()))
+}
+
+/// Saves the accounting records that only this node has, which is the case if it was promoted and has stayed alone.
+fn save_bills(config: &Config) -> io::Result<()> {
+    let data_dir = &config.node.data_dir;
+    let Ok(promoted_ms) = fs::read_to_string(data_dir.join(PROMOTED_AT)).unwrap_or_default().trim().parse()
+    else {
+        return Ok(());
+    };
+    let log = DiskLog::open(data_dir).map_err(io::Error::other)?;
+    let survivor = Survivor::read(log, config.node.id).map_err(io::Error::other)?;
+    if survivor.members().voters.len() == 1 {
+        let since = Duration::from_millis(survivor.table().elapsed_ms().saturating_sub(promoted_ms));
+        obsolete_table::save_records(config, survivor.table(), since)?;
+    }
+    super::remove_file(data_dir, PROMOTED_AT)
 }
 
 pub(super) fn unmark(data_dir: &Path) -> io::Result<()> {

@@ -19,7 +19,9 @@ pub enum AccountingOutcome {
     Cancelled,
     /// The request is too long for a RADIUS packet, so a retry cannot help.
     Impossible(AttributeTooLong),
-    /// No node has a server for the request. If a record is lost, the client has logged and counted it.
+    /// No node has a server for the record's group.
+    NoServer,
+    /// The record needs no server: it has moved to a file, or its group has no accounting.
     Discarded,
 }
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use compact_str::CompactString;
+use holdfast_cluster::NodeId;
 use holdfast_cluster::Table;
 use holdfast_cluster::table::Owed;
 use holdfast_io::tasks::Task;
@@ -110,10 +111,7 @@ impl CounterCheckpoint {
         let identity = (common.config.load().node.id, incarnation);
         let reports =
             common.members.as_ref().map_or_else(Arc::default, |members| members.exchange().reports.clone());
-        read(&dir.join(FILE), |text| reports.restore_own(identity, text));
-        // This file is empty until a keeper has written to it.
-        read(&dir.join(KEEPER_FILE), |text| text.is_empty() || reports.restore_own(identity, text));
-        read(&dir.join(OTHERS_FILE), |text| reports.restore(text));
+        restore(&reports, &dir, identity);
         reports.begin(identity);
         Self {
             common,
@@ -346,6 +344,14 @@ impl CounterCheckpoint {
     fn disk_timeout(&self) -> Duration {
         self.common.members.as_ref().map_or(Duration::MAX, |_| self.interval() / 2)
     }
+}
+
+/// Merges the counter files of a data directory into `store`.
+pub(super) fn restore(store: &CounterStore, dir: &Path, identity: (NodeId, ProcessIncarnation)) {
+    read(&dir.join(FILE), |text| store.restore_own(identity, text));
+    // This file is empty until a keeper has written to it.
+    read(&dir.join(KEEPER_FILE), |text| text.is_empty() || store.restore_own(identity, text));
+    read(&dir.join(OTHERS_FILE), |text| store.restore(text));
 }
 
 fn read(path: &Path, restore: impl FnOnce(&str) -> bool) {

@@ -3,12 +3,16 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::Arc;
 
+use holdfast_aaa::accounting::radclient_text;
 use holdfast_aaa::accounting::{NasAccountingSettings, Request, record, server_group};
 use holdfast_aaa::radius::request::{NasIdentity, RequestContent};
+use holdfast_cluster::records::{NasAttributes, Traffic, Vrf};
+use holdfast_cluster::table::Owed;
 use holdfast_config::Config;
 
 use super::AccountingOutcome;
 use crate::table::indexes::directory::TunnelSessionIndex;
+use crate::table::indexes::nas_attributes::NasIndex;
 
 /// Returns the attributes of a request, or the outcome of one that cannot be sent. Without `directory`, the
 /// configured NAS attributes apply.
@@ -17,23 +21,53 @@ pub(super) fn build(
     directory: Option<&TunnelSessionIndex>,
     request: &Request,
 ) -> Result<RequestContent, AccountingOutcome> {
-    let (row, stored, vrf) = match (request, directory) {
+    let stored = match (request, directory) {
         (Request::Owed(record, _), Some(directory)) => {
             let list = directory.nas().of_record(record.sequence);
-            (Some(&record.session), list.get().map(Arc::new), list.get().map(Arc::new))
+            (list.get().map(Arc::new), list.get().map(Arc::new))
         }
         (Request::Interim(interim), Some(directory)) => {
             let ids = interim.tunnel.id().zip(interim.session.id()).ok_or(AccountingOutcome::Cancelled)?;
-            let found = (Some(&interim.session), directory.nas().of_session(ids), directory.vrfs().of(ids));
+            let found = (directory.nas().of_session(ids), directory.vrfs().of(ids));
             // The indexes have forgotten a session that has ended meanwhile. Its Stop replaces the update.
             directory.session(ids.0, ids.1).ok_or(AccountingOutcome::Cancelled)?;
             found
         }
-        _ => (None, None, None),
+        _ => (None, None),
+    };
+    with_stored(config, directory.map(TunnelSessionIndex::nas), request, stored)
+}
+
+/// Returns a record as `radclient` reads it. One that does not fit into a packet loses its Class attributes, which are
+/// the only ones without a small limit.
+pub(super) fn as_text(
+    record: &Arc<Owed>,
+    traffic: Option<Traffic>,
+    build: impl Fn(&Request) -> Result<RequestContent, AccountingOutcome>,
+) -> String {
+    let content = build(&Request::Owed(record.clone(), traffic)).or_else(|_| {
+        let mut shorter = Owed::clone(record);
+        Arc::make_mut(&mut shorter.session).ppp.iter_mut().for_each(|ppp| ppp.classes.clear());
+        build(&Request::Owed(Arc::new(shorter), traffic))
+    });
+    radclient_text::format(record.session.user().unwrap_or_default(), &content.expect("the rest fits"))
+}
+
+/// Like [`build`], with the stored values at hand.
+pub(super) fn with_stored(
+    config: &Config,
+    index: Option<&NasIndex>,
+    request: &Request,
+    (stored, vrf): (Option<Arc<NasAttributes>>, Option<Arc<Vrf>>),
+) -> Result<RequestContent, AccountingOutcome> {
+    let group = match request {
+        Request::Owed(record, _) => server_group(&record.session),
+        Request::Interim(interim) => server_group(&interim.session),
+        Request::On { .. } | Request::Off { .. } => None,
     };
     let nas = NasAccountingSettings {
-        identity: match directory.zip(row.and_then(|row| server_group(row))) {
-            Some((directory, group)) => directory.nas().identity(stored.as_deref(), config, group),
+        identity: match index.zip(group) {
+            Some((index, group)) => index.identity(stored.as_deref(), config, group),
             None => NasIdentity::of(config),
         },
         host_name: config.node.host_name.clone(),

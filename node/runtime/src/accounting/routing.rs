@@ -1,4 +1,4 @@
-//! Routes each accounting record: directly to a server, through another member, held for later, or discarded.
+//! Routes each accounting record: directly to a server, through another member, or held for later.
 //! The fitness assessor, which tracks the RADIUS servers that each member can reach, chooses the
 //! [`AccountingRoute`].
 
@@ -8,18 +8,14 @@ use std::time::Duration;
 use holdfast_aaa::accounting::Request;
 use holdfast_aaa::radius::request::AttemptLog;
 use holdfast_cluster::NodeId;
-use holdfast_cluster::records::AccountingKind;
 use holdfast_cluster::table::Owed;
 use holdfast_io::clock;
-use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 
 use super::relay::{self, AccountingRelay};
 use super::{AccountingClient, AccountingFuture, AccountingOutcome, DirectAccountingClient};
 use crate::members::fitness::{AccountingRoute, FitnessAssessor};
 use crate::table::RuntimeHandles;
-
-const LOG_TARGET: &str = "holdfast::accounting::routed";
 
 /// How often a pending delivery checks whether its route has changed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -64,7 +60,7 @@ impl DirectOrRelayedClient {
             true => self.assess(|fitness| fitness.route(group)).unwrap_or(AccountingRoute::Local),
             false => self
                 .assess(|fitness| fitness.route_without_server(group, self.is_group_configured(group)))
-                .unwrap_or(AccountingRoute::Discard),
+                .unwrap_or(AccountingRoute::NoServer),
         }
     }
 
@@ -80,8 +76,10 @@ impl DirectOrRelayedClient {
                 {
                     return AccountingOutcome::Discarded;
                 }
-                AccountingRoute::Unaccounted | AccountingRoute::Hold | AccountingRoute::Discard => {
-                    return self.discard(group, request);
+                _ if matches!(request, Request::Owed(..)) => return AccountingOutcome::NoServer,
+                AccountingRoute::Unaccounted | AccountingRoute::Hold | AccountingRoute::NoServer => {
+                    self.common.metrics.count(Counter::AccountingInterimsDropped);
+                    return AccountingOutcome::Cancelled;
                 }
             }
         }
@@ -139,28 +137,6 @@ impl DirectOrRelayedClient {
         }
         self.common.metrics.count(Counter::AccountingRelayed);
         AccountingOutcome::Confirmed
-    }
-
-    fn discard(&self, group: &str, request: &Request) -> AccountingOutcome {
-        let Request::Owed(record, traffic) = request else {
-            self.common.metrics.count(Counter::AccountingInterimsDropped);
-            return AccountingOutcome::Cancelled;
-        };
-        self.common.metrics.count(Counter::AccountingNoServer);
-        // Not throttled, because this log line is the only remaining data for billing.
-        tracing::error!(
-            target: LOG_TARGET,
-            session = %record.session.acct_session_id,
-            user = %EscapedText(record.session.user().unwrap_or_default()),
-            %group,
-            kind = if record.kind == AccountingKind::Stop { "Stop" } else { "Start" },
-            seconds = traffic.map(|_| record.lasted().as_secs()),
-            input_octets = traffic.map(|traffic| traffic.input_octets),
-            output_octets = traffic.map(|traffic| traffic.output_octets),
-            "an accounting record is discarded: no node has an accounting server in its server group; keep a \
-             group's [[radius]] sections until its sessions have ended"
-        );
-        AccountingOutcome::Discarded
     }
 }
 

@@ -131,7 +131,10 @@ async fn send_accounting_off(common: &RuntimeHandles, radius: &Arc<RadiusHandle>
             AccountingOutcome::Impossible(why) => {
                 tracing::warn!(target: LOG_TARGET, group, "cannot send the Accounting-Off: {why}")
             }
-            AccountingOutcome::Unanswered | AccountingOutcome::Cancelled | AccountingOutcome::Discarded => {
+            AccountingOutcome::Unanswered
+            | AccountingOutcome::NoServer
+            | AccountingOutcome::Cancelled
+            | AccountingOutcome::Discarded => {
                 tracing::warn!(target: LOG_TARGET, group, "no server acknowledged the Accounting-Off")
             }
         }

@@ -35,5 +35,6 @@ impl AccountingDeliveryTask {
         }
         let mut state = shared.lock();
         (state.unanswered, state.unanswered_at) = (found, now);
+        state.stalled_groups = self.outbox.sender.stalled_groups().cloned().collect();
     }
 }

@@ -1,5 +1,7 @@
 //! The state that the task that delivers accounting records shares with other tasks and threads.
 
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::accounting::sender::{DeliveryNotice, UnansweredRecords};
@@ -21,6 +23,8 @@ pub(crate) struct DeliveryState {
     pub is_flushing: bool,
     pub unanswered: Vec<UnansweredRecords>,
     pub unanswered_at: Duration,
+    pub stalled_groups: Vec<Arc<str>>,
+    pub files: Vec<PathBuf>,
 }
 
 #[derive(Debug, Default)]
@@ -33,6 +37,16 @@ impl SharedDeliveryState {
     /// This node's unanswered records, per server group.
     pub fn unanswered_records(&self) -> Vec<UnansweredRecords> {
         self.lock().unanswered.clone()
+    }
+
+    /// The unresponsive server groups for which this node has records.
+    pub fn stalled_groups(&self) -> Vec<Arc<str>> {
+        self.lock().stalled_groups.clone()
+    }
+
+    /// This node's files of undelivered records.
+    pub fn files(&self) -> Vec<PathBuf> {
+        self.lock().files.clone()
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, DeliveryState> {

@@ -150,15 +150,15 @@ counters! {
     LoginsBeforeStop => "logins_before_stop_total",
         "Logins that went ahead although RADIUS had not confirmed the Stop of the user's earlier session.";
     AccountingGivenUp => "accounting_given_up_total",
-        "Accounting records discarded after going unacknowledged for 24 hours while the servers acknowledged \
+        "Accounting records moved to a file after going unacknowledged for 24 hours while the servers acknowledged \
          other records.";
     AccountingNoServer => "accounting_no_server_total",
-        "Accounting records discarded because no node has an accounting server in their server group.";
+        "Accounting records moved to a file, because no node had an accounting server in their server group when they were a day old.";
     AccountingRelayed => "accounting_relayed_total",
         "Accounting records of this node that another member delivered, because this node lacks or cannot \
          reach their server group.";
     AccountingImpossible => "accounting_impossible_total",
-        "Accounting records skipped because they do not fit in a RADIUS packet.";
+        "Accounting records that do not fit in a RADIUS packet. Starts and Stops are moved to a file.";
     AccountingDropped => "accounting_dropped_total",
         "Accounting records lost because the queue of pending records was full, as seen by this node.";
     FailedLoginStops => "accounting_failed_logins_total",

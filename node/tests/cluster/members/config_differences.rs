@@ -4,6 +4,7 @@ use nix::sys::signal::Signal;
 
 use crate::accounting::{INPUT_PACKETS, radius_section, wait_for_records};
 use crate::fixture::{POOL, TestCluster, member, stop_all, text};
+use crate::members::recover::pair::has_condition;
 use crate::mock_radius::{MockRadius, SECRET, START, STOP};
 use crate::subscriber_traffic::PingingLac;
 
@@ -38,7 +39,7 @@ fn a_token_that_is_revoked_on_two_of_three_members_is_reported() {
 }
 
 #[test]
-fn stop_record_is_discarded_only_if_no_member_has_its_server_group() {
+fn stop_record_waits_while_no_member_has_its_server_group() {
     let cluster = TestCluster::new();
     let server = MockRadius::start(&cluster.address(0));
     for node in 1..=3 {
@@ -66,17 +67,19 @@ fn stop_record_is_discarded_only_if_no_member_has_its_server_group() {
     wait_for_records(&cluster, &mut line, &server, START, starts + 1);
     (1..=2).for_each(|node| rename(node, "new", "old"));
     line.hang_up();
-    cluster.until("the discarded Stop is counted and logged", || {
+    cluster.until("a problem names the missing group", || {
         line.poll();
-        let is_logged = |node| cluster.log(node).contains("an accounting record is discarded");
-        sum("accounting_no_server_total") > 0 && (1..=3).any(is_logged)
+        (1..=3).any(|node| has_condition(&cluster, node, "records_without_server"))
     });
+    let stops = server.records(STOP).len();
+    rename(3, "old", "new");
+    wait_for_records(&cluster, &mut line, &server, STOP, stops + 1);
     assert_eq!(sum("unfit_total"), 0, "a rolling change moves nothing");
     assert!(!cluster.logs().contains(SECRET));
 }
 
 #[test]
-fn pending_record_counts_as_discarded_once_accounting_is_disabled() {
+fn pending_record_outlasts_a_time_without_accounting() {
     let cluster = TestCluster::new();
     let server = MockRadius::start(&cluster.address(0));
     let configure = |radius: &str| (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, radius));
@@ -97,8 +100,11 @@ fn pending_record_counts_as_discarded_once_accounting_is_disabled() {
             .replace(&format!("acct_port = {}", server.accounting.port()), "acct_port = 0"),
     );
     let _daemons = [1, 2, 3].map(|node| cluster.start(node));
-    cluster.until("the discarded Stop is logged", || {
-        (1..=3).any(|node| cluster.log(node).contains("an accounting record is discarded"))
-    });
-    assert!((1..=3).any(|node| cluster.counter(node, "accounting_no_server_total") > 0));
+    let is_reported = || (1..=3).any(|node| has_condition(&cluster, node, "records_without_server"));
+    cluster.until("a problem names the group", is_reported);
+    let stops = server.records(STOP).len();
+    server.set_silent(false);
+    let port = format!("acct_port = {}", server.accounting.port());
+    (1..=3).for_each(|node| cluster.edit(node, |text| text.replace("acct_port = 0", &port)));
+    cluster.until("the Stop is delivered", || server.records(STOP).len() > stops && !is_reported());
 }

@@ -1,6 +1,6 @@
 //! Tests of `holdfast cluster recover`: one node continues after the quorum is permanently lost.
 
-mod pair;
+pub(crate) mod pair;
 mod repair;
 
 use std::fs;

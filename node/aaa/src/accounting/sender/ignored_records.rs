@@ -1,7 +1,7 @@
 //! Retries for an accounting record that a server keeps ignoring while it answers other records.
 //!
 //! Such a record does not mean that the server is down, so other sessions' records continue. The record is retried
-//! separately with exponential backoff, blocks the later records of its own session meanwhile, and is dropped after
+//! separately with exponential backoff, blocks the later records of its own session meanwhile, and moves to a file after
 //! [`IGNORED_RECORD_TIMEOUT`]. Time during which no server answers anything does not count towards that limit.
 
 use std::sync::Arc;
@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use holdfast_cluster::table::Owed;
 
+use super::server_group::ServerGroup;
 use super::{RequestKey, Sender};
 
 /// How long a record is retried while the servers ignore it but answer other records.
-pub(crate) const IGNORED_RECORD_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+pub const IGNORED_RECORD_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 
 /// Bounds of the exponential backoff between attempts.
 const WAIT_MIN: Duration = Duration::from_secs(1);
@@ -42,8 +43,6 @@ pub struct IgnoredRecordWarning {
     pub group: Arc<str>,
     /// How long the record has been retried.
     pub lasted: Duration,
-    /// Whether the record has been abandoned.
-    pub given_up: bool,
 }
 
 /// The records that one server group does not acknowledge, although it is not known to be down.
@@ -70,6 +69,19 @@ impl Sender {
         })
     }
 
+    /// Whether a record has been ignored for so long that the caller should save it elsewhere if this attempt fails.
+    pub fn is_last_attempt(&self, key: RequestKey) -> bool {
+        let RequestKey::Owed(sequence) = key else { return false };
+        let backoff = self.records.get(&sequence).and_then(|record| record.backoff);
+        backoff.is_some_and(|backoff| backoff.lasted >= IGNORED_RECORD_TIMEOUT)
+    }
+
+    /// Returns the unresponsive server groups for which records wait.
+    pub fn stalled_groups(&self) -> impl Iterator<Item = &Arc<str>> {
+        let is_stalled = |group: &ServerGroup| group.is_unresponsive() && !group.is_idle();
+        self.groups.iter().filter(move |(_, group)| is_stalled(group)).map(|(name, _)| name)
+    }
+
     /// Returns the records to report to the operator.
     pub fn unanswered_records(&self, now: Duration) -> impl Iterator<Item = UnansweredRecords> {
         self.groups.iter().filter_map(move |(name, group)| {
@@ -94,14 +106,12 @@ impl RecordBackoff {
         }
     }
 
-    /// Returns a warning if the record has just reached the warning threshold or must be abandoned.
+    /// Returns a warning if the record has just reached the warning threshold.
     pub(super) fn notice(&self, record: &Arc<Owed>, group: &Arc<str>) -> Option<IgnoredRecordWarning> {
-        let given_up = self.lasted >= IGNORED_RECORD_TIMEOUT;
-        (given_up || self.attempts == ATTEMPTS_BEFORE_WARNING).then(|| IgnoredRecordWarning {
+        (self.attempts == ATTEMPTS_BEFORE_WARNING).then(|| IgnoredRecordWarning {
             owed: record.clone(),
             group: group.clone(),
             lasted: self.lasted,
-            given_up,
         })
     }
 }

@@ -70,19 +70,13 @@ impl Sender {
         stale.into_iter().for_each(|number| self.drop_interim(number));
     }
 
-    /// Pauses or abandons an ignored record. See [`RecordBackoff::after_failure`] for `ignored_for`.
+    /// Pauses an ignored record. See [`RecordBackoff::after_failure`] for `ignored_for`.
     fn back_off(&mut self, now: Duration, sequence: u64, ignored_for: Option<Duration>) {
         let record = self.records.get_mut(&sequence).expect("ignored records exist");
         let backoff = RecordBackoff::after_failure(record.backoff, ignored_for);
         record.backoff = Some(backoff);
         let notice = backoff.notice(&record.record, &record.group).filter(|_| ignored_for.is_some());
-        let is_given_up = notice.as_ref().is_some_and(|notice| notice.given_up);
         self.warnings.extend(notice);
-        if is_given_up {
-            self.counts.given_up += 1;
-            self.drop_record(sequence);
-            return self.queue_acknowledgement(now, sequence);
-        }
         self.pause(sequence, now + backoff.wait);
     }
 

@@ -5,7 +5,6 @@ use std::assert_matches;
 use holdfast_protocol::Group;
 
 use super::acknowledgement::ACKNOWLEDGING_MAX;
-use super::ignored_records::IGNORED_RECORD_TIMEOUT;
 use super::*;
 
 mod bad_records;
@@ -374,7 +373,7 @@ fn record_ignored_by_a_live_server_blocks_only_its_own_session() {
 }
 
 #[test]
-fn record_ignored_by_a_live_server_is_abandoned_after_a_day() {
+fn record_ignored_by_a_live_server_is_kept_until_the_caller_has_saved_it() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(1, "a"), GROUP);
     sender.owe(ms(0), &stop(2, "a"), GROUP);
@@ -383,17 +382,17 @@ fn record_ignored_by_a_live_server_is_abandoned_after_a_day() {
     loop {
         attempts += 1;
         ignore_record_1(&mut sender, now, 10 + attempts);
-        if sender.owed(1).is_none() {
+        if sender.is_last_attempt(RequestKey::Owed(1)) {
             break;
         }
         now = sender.poll_timeout().expect("it is tried again");
     }
     now += ms(30_000);
     assert!(now >= IGNORED_RECORD_TIMEOUT && now < IGNORED_RECORD_TIMEOUT + ms(1_300_000), "{now:?}");
-    let notices = sender.take_notices();
-    let warnings: Vec<_> = notices.iter().map(|n| (n.owed.sequence, n.given_up)).collect();
-    assert_eq!(warnings, [(1, false), (1, true)]);
-    assert_eq!(sender.take_tally().given_up, 1);
+    assert_eq!(Vec::from_iter(sender.take_notices().iter().map(|notice| notice.owed.sequence)), [1]);
+    assert!(sender.owed(1).is_some(), "the file may be full");
+    sender.discarded(now, RequestKey::Owed(1));
+    now += ms(200);
     let commands: Vec<_> = std::iter::from_fn(|| sender.poll_output(now)).collect();
     let [Command::Acknowledge(sequences), Command::Send { key: RequestKey::Owed(2), .. }] = &commands[..]
     else {
@@ -414,6 +413,6 @@ fn no_record_is_abandoned_while_the_server_is_down() {
         sender.unanswered(now + ms(30_000), RequestKey::Owed(1));
         now = sender.poll_timeout().expect("it is tried again");
     }
-    assert!(sender.owed(1).is_some() && sender.take_notices().is_empty());
+    assert!(!sender.is_last_attempt(RequestKey::Owed(1)) && sender.take_notices().is_empty());
     assert!(sent(&mut sender, now).len() == 1 && sender.unanswered_records(now).count() == 1);
 }

@@ -1,12 +1,33 @@
-//! The problem of accounting records that a server group does not acknowledge.
+//! The problems of accounting records that cannot be delivered.
 
 use holdfast_aaa::accounting::sender::UnansweredRecords;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::{Condition, ConditionCode};
+use holdfast_runtime::accounting::undelivered;
 use holdfast_service::human;
 
 pub(super) fn conditions(shared: &NodeHandles) -> Vec<Condition> {
-    shared.table.published().accounting.delivery.unanswered_records().iter().map(condition).collect()
+    let (delivery, config) = (&shared.table.published().accounting.delivery, shared.config.load());
+    let has_server =
+        |group: &str| config.radius.iter().any(|server| server.group == group && server.acct_port != 0);
+    let ignored = delivery.unanswered_records().into_iter().filter(|records| has_server(&records.group));
+    let without_server = delivery.stalled_groups().into_iter().filter(|group| !has_server(group)).map(|group| {
+        let text = format!(
+            "accounting records wait for the RADIUS group {group}, which has no accounting server; restore its \
+             [[radius]] sections and reload, or else each record moves to {} when it is a day old",
+            undelivered::file(&config.node.data_dir, &group).display()
+        );
+        ConditionCode::RecordsWithoutServer.about(&group, text)
+    });
+    let files = delivery.files().into_iter().map(|path| {
+        let text = format!(
+            "accounting records that could not be delivered are in {}; move the file away, and send them with \
+             \"radclient -f FILE SERVER acct SECRET\"",
+            path.display()
+        );
+        ConditionCode::RecordsUndelivered.about(path.file_stem().unwrap_or_default().display(), text)
+    });
+    ignored.map(|records| condition(&records)).chain(without_server).chain(files).collect()
 }
 
 /// The text has no user name, because the timeline keeps it where `holdfast forget` does not erase it.

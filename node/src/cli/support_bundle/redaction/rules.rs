@@ -95,6 +95,7 @@ pub(crate) const PROBLEMS: &[(Rule, Rule, &str)] = &[
     (Personal, PersonalText, "trunk_down unknown_names lac_silent lac_loss"),
     (Public, Public, "mass_redial rebalance_incomplete test_account_fails unverified_sessions"),
     (Public, PersonalText, "record_unanswered"),
+    (Public, Public, "records_without_server records_undelivered"),
     (Public, Foreign, "logins_unanswered logins_rejected"),
     (Profile, Foreign, "profile_outage pool_exhausted calls_refused switching_failing"),
     (Personal, Foreign, "site_down pseudowire_down lac_outage lac_cannot_connect calls_failing"),

@@ -42,7 +42,7 @@ fn status(cluster: &TestCluster, node: u8) -> std::process::Output {
     cluster.holdfast(&["status", "--json", "--config", &format!("{node}.toml")])
 }
 
-fn has_condition(cluster: &TestCluster, node: u8, code: &str) -> bool {
+pub(crate) fn has_condition(cluster: &TestCluster, node: u8, code: &str) -> bool {
     let status: Value = serde_json::from_slice(&status(cluster, node).stdout).unwrap_or_default();
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
     conditions.any(|condition| condition["code"] == code)
@@ -114,6 +114,42 @@ fn if_both_nodes_are_promoted_the_lower_id_wins() {
         first.stop(Signal::SIGKILL);
         assert_exits_as_obsolete(&cluster, 2, cluster.start(2));
     }
+}
+
+#[test]
+fn loser_of_a_mistaken_promotion_saves_its_bills_except_for_online_sessions() {
+    let cluster = TestCluster::new();
+    let server = MockRadius::start(&cluster.address(0));
+    let daemons = start_pair(&cluster, POOL, &format!("automatic = true\n{}", radius_section(&server)));
+    let mut shared = subscriber_traffic::PingingLac::dial(&cluster, 2, false);
+    wait_for_records(&cluster, &mut shared, &server, START, 1);
+    stop_all(daemons, Signal::SIGKILL);
+    server.set_silent(true);
+
+    let second = start_waiting(&cluster, 2);
+    promote(&cluster, 2);
+    shared.hang_up();
+    shared.until_acknowledged(&cluster);
+    let mut lost = subscriber_traffic::PingingLac::dial(&cluster, 2, false);
+    let pings = lost.ping_evenly(&cluster, &[2]);
+    assert_eq!(second.stop(Signal::SIGTERM), Some(0));
+    let _first = start_waiting(&cluster, 1);
+    promote(&cluster, 1);
+    assert_exits_as_obsolete(&cluster, 2, cluster.start(2));
+    let _second = cluster.start(2);
+    cluster.until("a problem names the file", || has_condition(&cluster, 2, "records_undelivered"));
+
+    let file = cluster.path("2/undelivered/default.txt");
+    let records = std::fs::read_to_string(&file).unwrap();
+    let values = |name: &str| Vec::from_iter(records.lines().filter_map(|line| line.strip_prefix(name)));
+    assert_eq!(values("Acct-Status-Type = "), ["Start", "Stop"], "{records}");
+    assert_eq!(values("Acct-Input-Packets = "), [pings.to_string()]);
+
+    let user = values("User-Name = ")[0].trim_matches('"');
+    cluster.holdfast(&["forget", user, "--yes", "--config", "1.toml"]);
+    cluster.until("the records and the problem are gone", || {
+        !file.exists() && !has_condition(&cluster, 2, "records_undelivered")
+    });
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub enum AccountingRoute {
     /// A member may have the server group, but none can send the record now.
     Hold,
     /// No member has the server group.
-    Discard,
+    NoServer,
     /// The server group is for authentication only, so no record was due.
     Unaccounted,
 }
@@ -90,7 +90,7 @@ impl FitnessAssessor {
                 AccountingRoute::Hold
             }
             None if is_known && !self.routes.accounted.contains(group) => AccountingRoute::Unaccounted,
-            None => AccountingRoute::Discard,
+            None => AccountingRoute::NoServer,
         }
     }
 

@@ -264,7 +264,7 @@ fn accounting_record_is_discarded_only_if_no_member_has_its_servers() {
     let mut world = TestCluster::without_radius(&[0, 1]);
     assert_eq!(world.unfit(), [0, 1]);
     assert_eq!(world.first().route_without_server(GROUP, false), AccountingRoute::Through(id(2)));
-    assert_eq!(world.first().route_without_server("other", false), AccountingRoute::Discard);
+    assert_eq!(world.first().route_without_server("other", false), AccountingRoute::NoServer);
     world.nodes[2].is_down = true;
     world.advance(600);
     assert_eq!(world.first().route_without_server(GROUP, false), AccountingRoute::Hold);
@@ -273,7 +273,7 @@ fn accounting_record_is_discarded_only_if_no_member_has_its_servers() {
     world.nodes[2].is_down = false;
     world.set_radius(2, false);
     world.advance(1);
-    assert_eq!(world.first().route_without_server(GROUP, false), AccountingRoute::Discard);
+    assert_eq!(world.first().route_without_server(GROUP, false), AccountingRoute::NoServer);
     assert!(world.first().own.lacks.is_empty());
 }
 
@@ -283,7 +283,7 @@ fn server_group_without_accounting_does_not_count_as_losing_records() {
     assert_eq!(world.first().route_without_server("logins", true), AccountingRoute::Unaccounted);
     (0..3).for_each(|index| world.set_radius(index, false));
     world.advance(1);
-    assert_eq!(world.first().route_without_server(GROUP, true), AccountingRoute::Discard);
+    assert_eq!(world.first().route_without_server(GROUP, true), AccountingRoute::NoServer);
 }
 
 #[test]

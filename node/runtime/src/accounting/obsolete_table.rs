@@ -1,0 +1,79 @@
+//! Saves the bills of a node that was promoted by mistake, before it drops its session table.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_aaa::accounting::{Request, server_group};
+use holdfast_cluster::Table;
+use holdfast_cluster::extensions::Extensions;
+use holdfast_cluster::records::AccountingKind;
+use holdfast_cluster::table::Owed;
+use holdfast_config::Config;
+use holdfast_lns::terminate_cause;
+
+use super::{counter_reporting, request_content, undelivered};
+use crate::table::indexes::nas_attributes::NasIndex;
+use crate::traffic::CounterStore;
+use crate::traffic::tally::ProcessIncarnation;
+
+/// Writes the table's pending records to the [`undelivered`] files, and a Stop for each session that has opened since
+/// the promotion. The other node knows the older sessions, and ends them itself. Blocks.
+///
+/// # Errors
+/// The data directory cannot be written.
+pub fn save_records(config: &Config, table: &Table, since_promotion: Duration) -> io::Result<()> {
+    // No process is newer than this one, so the files count in full.
+    let (counters, nas) = (CounterStore::default(), NasIndex::default());
+    counter_reporting::restore(
+        &counters,
+        &config.node.data_dir,
+        (config.node.id, ProcessIncarnation::UNKNOWN),
+    );
+    nas.set_source_lookup(request_content::source_address);
+
+    let mut texts = BTreeMap::<String, String>::new();
+    let pending =
+        table.outbox().map(|record| (record.clone(), table.owed_extensions(record.sequence).cloned()));
+    let pending = pending.map(|(record, list)| (record, [list.unwrap_or_default(), Extensions::default()]));
+    for (record, [own, of_tunnel]) in pending.chain(final_stops(table, since_promotion)) {
+        let is_accounted =
+            |group: &&str| config.radius.iter().any(|it| it.group == *group && it.acct_port != 0);
+        let Some(group) = server_group(&record.session).filter(is_accounted) else { continue };
+        let traffic = record.traffic.unwrap_or_else(|| counters.of(&record.session.acct_session_id).into());
+        let stored = (own.get().or_else(|| of_tunnel.get()).map(Arc::new), own.get().map(Arc::new));
+        let build =
+            |request: &Request| request_content::with_stored(config, Some(&nas), request, stored.clone());
+        *texts.entry(group.to_owned()).or_default() +=
+            &request_content::as_text(&record, Some(traffic), build);
+    }
+    texts
+        .iter()
+        .try_for_each(|(group, text)| undelivered::append_unchecked(&config.node.data_dir, group, text))
+}
+
+/// Returns the Stops with the extension lists of their session and tunnel.
+fn final_stops(table: &Table, opened_within: Duration) -> impl Iterator<Item = (Arc<Owed>, [Extensions; 2])> {
+    table.tunnels().flat_map(move |(id, tunnel)| {
+        tunnel.sessions().filter_map(move |(session, row)| {
+            let stop = Owed {
+                sequence: 0,
+                kind: AccountingKind::Stop,
+                event_ms: table.now_ms(),
+                event_elapsed_ms: table.elapsed_ms(),
+                event_unix_s: table.unix_s(),
+                tunnel: id,
+                peer: tunnel.row().peer.clone(),
+                host_name: tunnel.row().host_name.clone(),
+                profile: tunnel.row().profile.clone(),
+                session: row.clone(),
+                terminate_cause: terminate_cause::NAS_REBOOT,
+                local: tunnel.row().local.clone(),
+                traffic: None,
+            };
+            let own = tunnel.session_extensions(session).cloned().unwrap_or_default();
+            (stop.lasted() < opened_within).then(|| (Arc::new(stop), [own, tunnel.extensions().clone()]))
+        })
+    })
+}
