@@ -160,6 +160,9 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
     config.quality = root
         .section("quality")
         .read_with(|quality, s| quality::apply_dependent_defaults(quality, s, has_echoes, has_history));
+    if !root.is_given("coa.listen") {
+        config.coa.listen = coa::default_listen(&config);
+    }
     shared_file::complete(&mut config, &root);
     root.finish();
     config

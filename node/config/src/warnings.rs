@@ -222,7 +222,7 @@ impl Config {
     /// Warns about CoA clients without a listen address.
     fn coa_without_listener(&self) -> Option<String> {
         (!self.coa.policy.clients.is_empty() && self.coa.listen.is_empty()).then(|| {
-            "[coa] listen is not set, so the node does not receive CoA-Requests or Disconnect-Requests from \
+            "[coa] listen is empty, so the node does not receive CoA-Requests or Disconnect-Requests from \
              the [[coa_client]]s"
                 .to_owned()
         })

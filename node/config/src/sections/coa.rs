@@ -1,6 +1,6 @@
 //! `[coa]` and `[[coa_client]]`: which hosts may send CoA and Disconnect requests.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ section! {
     pub struct CoaConfig {
         /// UDP addresses on which the node accepts CoA-Requests and Disconnect-Requests. `[]` disables them.
         listen: Vec<SocketAddr> = list_of(|address: AddressWithPort<PORT>| address.0).example("0.0.0.0:3799")
-            .default("").restart().public()
+            .unset("with a `[[coa_client]]`, port 3799 of `[node] listen`", Vec::new()).restart().public()
             .compared_as(|addresses| vec![u8::from(addresses.is_empty())]),
         /// Which requests are accepted.
         policy: Policy = Policy::keys(),
@@ -73,6 +73,12 @@ section! {
         previous_secret: Option<Secret> = secret("previous_secret_file", "coa", "previous shared secret")
             .example("old").optional("none").since(17),
     }
+}
+
+/// The addresses on which a node with a client listens by default.
+pub(super) fn default_listen(config: &Config) -> Vec<SocketAddr> {
+    let l2tp = config.node.listen.iter().filter(|_| !config.coa.policy.clients.is_empty());
+    BTreeSet::from_iter(l2tp.map(|address| SocketAddr::new(address.ip(), PORT))).into_iter().collect()
 }
 
 pub(crate) fn client_rules(client: &mut Client, _: &Section<'_>) {
@@ -181,5 +187,17 @@ mod tests {
         assert!(report.contains("coa.listen"), "{report}");
         assert!(!report.contains("secret\""), "{report}");
         assert!(!report.contains("new-secret") && !report.contains("old-secret"), "{report}");
+    }
+
+    #[test]
+    fn client_implies_a_listener_on_each_l2tp_address() {
+        let listen = |sections: &str| {
+            let config =
+                parse(&format!("{sections}\n[[coa_client]]\naddress = '10.0.0.5'\nsecret = 's'")).unwrap();
+            Vec::from_iter(config.coa.listen.iter().map(SocketAddr::to_string)).join(" ")
+        };
+        assert_eq!(listen(""), "0.0.0.0:3799 [::]:3799");
+        assert_eq!(listen("[node]\nlisten = ['192.0.2.1:1701', '192.0.2.1:1702']"), "192.0.2.1:3799");
+        assert_eq!(listen("[coa]\nlisten = []"), "");
     }
 }
