@@ -52,7 +52,7 @@ impl Section<'_> {
     }
 }
 
-/// Reads a secret file. One trailing line break is removed, because editors add it.
+/// Reads a secret file. Editors and the clipboard add a byte order mark and white space, which are removed.
 fn read(path: &Path) -> Result<Secret, String> {
     let shown = path.display();
     let mut octets = Zeroizing::new(Vec::new());
@@ -65,8 +65,12 @@ fn read(path: &Path) -> Result<Secret, String> {
              right file"
         ));
     }
-    let text = octets.strip_suffix(b"\n").unwrap_or(&octets);
-    let text = text.strip_suffix(b"\r").unwrap_or(text);
+    // A secret need not be text.
+    let decoded = super::file_encoding::decode(octets.to_vec()).ok().map(Zeroizing::new);
+    let text = decoded
+        .as_ref()
+        .map_or(&octets[..], |text| text.trim_start_matches('\u{feff}').as_bytes())
+        .trim_ascii();
     match text.is_empty() {
         true => Err(format!("{shown} is empty")),
         false => Ok(Secret::new(text)),
@@ -111,5 +115,24 @@ mod tests {
             assert!(text.contains(expected) && text.contains("lac[0].secret_file"), "{text}");
             assert_eq!(errors.len(), 1, "{errors:?}");
         }
+    }
+
+    #[test]
+    fn what_editors_add_is_not_part_of_the_secret() {
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        let saved: [&[u8]; 6] = [
+            b"a b",
+            b"a b \n",
+            b"a b\t\r\n\r\n",
+            b"\n a b\n",
+            b"\xef\xbb\xbfa b\r\n",
+            b"\xff\xfea\0 \0b\0\r\0\n\0",
+        ];
+        for octets in saved {
+            fs::write(&file, octets).expect("written");
+            assert_eq!(read(file.path()), Ok(Secret::new("a b")), "{octets:?}");
+        }
+        fs::write(&file, b"a\xe4\n").expect("written");
+        assert_eq!(read(file.path()), Ok(Secret::new(&b"a\xe4"[..])));
     }
 }
