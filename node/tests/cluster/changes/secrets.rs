@@ -15,8 +15,8 @@ fn open_tunnel_keeps_the_previous_secret_across_a_restart() {
         node.dial().unwrap().tunnel_id
     );
     node.edit("secret = 'hunter2'", "secret = 'the new secret'");
-    node.expect("reload", true, &tunnel);
-    assert_eq!(node.dial(), None);
+    node.expect("reload", false, &tunnel);
+    node.dial().expect("the refused reload has changed nothing");
     node.edit("pool = 'own'", "pool = 'own'\nprevious_secret = 'hunter2'");
     node.expect("reload", true, "previous_secret changed");
     node.dial().unwrap();

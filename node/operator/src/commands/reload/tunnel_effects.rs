@@ -83,7 +83,7 @@ fn of_outbound(tunnel: &TunnelIndexEntry, old: &Config, new: &Config) -> Vec<Fin
     });
     match both {
         [Some(before), Some(after)] if has_digests(tunnel) => {
-            Vec::from_iter(lost_secret(tunnel, before, after, true).map(Effect))
+            Vec::from_iter(lost_secret(tunnel, before, after, true))
         }
         [Some([before @ Some(_), _]), Some([after, _])] if before != after => {
             vec![Effect("hidden AVPs from the peer fail while it uses the old secret".to_owned())]
@@ -97,17 +97,18 @@ fn lost_secret(
     before: Secrets<'_>,
     after: Secrets<'_>,
     may_use_previous: bool,
-) -> Option<String> {
+) -> Option<Finding> {
     let harm = if has_digests(tunnel) { "control messages fail" } else { "calls with hidden AVPs fail" };
     match before.map(|secret| secret.is_some() && !after.contains(&secret)) {
-        [true, _] => {
-            Some(format!("{harm} while the peer uses the old secret; keep that secret as previous_secret"))
-        }
+        [true, _] => Some(Conflict(format!(
+            "{harm} while the peer uses the old secret; keep that secret as previous_secret, or disconnect these \
+             tunnels first"
+        ))),
         _ if has_digests(tunnel) && tunnel.is_authenticated && before[0].is_none() && after[0].is_some() => {
-            Some(format!("{harm} until the peer has the secret too"))
+            Some(Effect(format!("{harm} until the peer has the secret too")))
         }
         [_, true] if may_use_previous => {
-            Some(format!("{harm} if the peer still uses the previous secret there"))
+            Some(Effect(format!("{harm} if the peer still uses the previous secret there")))
         }
         _ => None,
     }
@@ -142,16 +143,17 @@ fn of_inbound(tunnel: &TunnelIndexEntry, old: &Config, new: &Config, predates_se
             // Only the challenge keeps a LAC from opening new tunnels with the previous secret.
             let may_use_previous = predates_secret || has_digests(tunnel) || !before.require_challenge;
             let effects = [
-                (after.name != name).then(|| format!("[[lac]] \"{}\" applies instead", after.name)),
+                (after.name != name)
+                    .then(|| format!("[[lac]] \"{}\" applies instead", after.name))
+                    .map(Effect),
                 lost_secret(tunnel, secrets(before), secrets(after), may_use_previous),
-                admission(after, new.lac(&tunnel.host_name, tunnel.peer.ip()), &disconnect),
+                admission(after, new.lac(&tunnel.host_name, tunnel.peer.ip()), &disconnect).map(Effect),
             ];
             let is_plain = effects.iter().all(Option::is_none) && before != after;
             effects
                 .into_iter()
                 .flatten()
-                .chain(is_plain.then(|| "the change applies to new calls".to_owned()))
-                .map(Effect)
+                .chain(is_plain.then(|| Effect("the change applies to new calls".to_owned())))
                 .collect()
         }
     }
