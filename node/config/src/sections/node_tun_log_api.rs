@@ -19,6 +19,8 @@ use crate::values::{AddressWithPort, InterfaceName, LogLevel, SocketMode};
 pub const FILE: &str = "/etc/holdfast/holdfast.toml";
 /// The default path of the control socket.
 pub const SOCKET: &str = "/run/holdfast/holdfast.sock";
+/// The default name of a node.
+pub(super) const DEFAULT_NAME: &str = "holdfast-1";
 /// The most interfaces that `fast_path` may list.
 const FAST_INTERFACES_MAX: usize = 16;
 
@@ -26,7 +28,7 @@ section! {
     /// `[node]`: the node's identity, data directory and L2TP addresses.
     pub struct NodeConfig {
         /// The node's name in logs and in `holdfast status`.
-        name: String = name::<64>().example("lns-1").default("holdfast-1").restart().public().per_node(),
+        name: String = name::<64>().example("lns-1").default(DEFAULT_NAME).restart().public().per_node(),
         /// The node's ID in its cluster. Never change it once the data directory contains data. The variable
         /// `HOLDFAST_NODE__ID` also accepts the name of a Kubernetes StatefulSet pod: `lns-0` is node 1.
         id: NodeId = number(1..=u64::from(u32::MAX)).default(1).map(NodeId::new).formatted_with(NodeId::to_string)
@@ -41,8 +43,8 @@ section! {
         /// Number of packet threads. 0 starts one for each CPU core, up to 256.
         shards: usize = number(0..=256).default(0).restart().public().per_node(),
         /// The Host Name AVP that Holdfast sends to LACs.
-        host_name: String = name::<64>().example("lns").unset("the node's name", String::new()).restart()
-            .public().per_node(),
+        host_name: String = name::<64>().example("lns")
+            .unset("the node's name; `holdfast-1` on all members of a cluster", String::new()).restart().public(),
         /// Reload automatically, within seconds, when the configuration file, a secret file or the cluster's
         /// certificate files change.
         reload_on_change: bool = value().default(false).restart().per_node(),

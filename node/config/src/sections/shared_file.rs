@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_cluster::NodeId;
 
+use super::node_tun_log_api::DEFAULT_NAME;
 use super::{coa, http, web};
 use crate::load::read::Section;
 use crate::{Config, MemberAddress, MemberConfig};
@@ -15,6 +16,8 @@ const ID_PLACEHOLDER: &str = "{id}";
 /// Fills in the keys that are not given. `root` has been read.
 pub(super) fn complete(config: &mut Config, root: &Section<'_>) {
     let Some(cluster) = &config.cluster else { return };
+    // A LAC must see one LNS, whichever member answers.
+    fill(root, "node.host_name", &mut config.node.host_name, DEFAULT_NAME.to_owned());
     // A file with this key describes one node, and its other keys keep their plain defaults.
     let is_shared = !root.is_given("cluster.listen");
     if is_shared && !root.is_given("node.id") {
@@ -27,7 +30,6 @@ pub(super) fn complete(config: &mut Config, root: &Section<'_>) {
     }
     let name = own.name.clone().or_else(|| is_shared.then(|| format!("holdfast-{}", own.id)));
     if let Some(name) = name.filter(|_| !root.is_given("node.name")) {
-        fill(root, "node.host_name", &mut config.node.host_name, name.clone());
         config.node.name = name;
     }
     if let Some(anycast) = &mut config.anycast {
