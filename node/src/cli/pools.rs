@@ -20,6 +20,8 @@ struct PoolUsageRow {
     resting: u64,
     /// The number of logins that found the pool exhausted.
     exhausted: u64,
+    /// The sessions in prefixes that a reload has removed from the pool. They are not part of `in_use`. IPv4 only.
+    leaving: Option<u64>,
 }
 
 /// Prints the list of pools.
@@ -36,6 +38,7 @@ pub(super) fn pools(node: &NodeArgs, format: ListFormat) -> Result<(), CliError>
         ("IN USE", Right),
         ("HOLD-DOWN", Right),
         ("EXHAUSTED", Right),
+        ("LEAVING", Right),
         ("PREFIXES", Left),
     ]);
     ListPrinter::new(format, "pool", table, cells).all(&rows)
@@ -50,6 +53,7 @@ fn address_pool_row(pool: PoolStatus) -> PoolUsageRow {
         in_use: pool.in_use,
         resting: pool.resting,
         exhausted: pool.exhausted,
+        leaving: Some(pool.leaving),
     }
 }
 
@@ -63,10 +67,11 @@ fn prefix_pool_row(pool: PrefixPoolStatus) -> PoolUsageRow {
         in_use: pool.in_use,
         resting: pool.resting,
         exhausted: pool.exhausted,
+        leaving: None,
     }
 }
 
-fn cells(row: &PoolUsageRow) -> [String; 7] {
+fn cells(row: &PoolUsageRow) -> [String; 8] {
     [
         row.pool.clone(),
         row.kind.clone(),
@@ -74,6 +79,7 @@ fn cells(row: &PoolUsageRow) -> [String; 7] {
         row.in_use.to_string(),
         row.resting.to_string(),
         row.exhausted.to_string(),
+        row.leaving.map(|count| count.to_string()).unwrap_or_default(),
         row.prefixes.join(", "),
     ]
 }

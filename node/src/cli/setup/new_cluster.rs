@@ -17,6 +17,7 @@ use clap::Args;
 use holdfast_config::Config;
 use holdfast_runtime::peers::certificate_authority::CertificateAuthority;
 use holdfast_web::credentials;
+use ipnet::IpNet;
 
 pub(super) use self::archives::CONFIG_FILE;
 use self::network_plan::NetworkPlan;
@@ -49,10 +50,13 @@ pub(crate) struct SetupArgs {
     #[arg(long, conflicts_with_all = ["anycast", "lacs", "pools", "dns", "radius", "local_as", "router_as", "mtu",
         "bfd_interval", "protected", "link_prefixes", "delegated_prefixes", "tunnel_secret_file"])]
     update: bool,
+    /// With --update: remove the prefixes that no pool has any more from the routers' settings
+    #[arg(long, requires = "update")]
+    drop_old_prefixes: bool,
 }
 
 pub(crate) fn run(args: SetupArgs) -> Result<(), CliError> {
-    if args.update { update(&args.dir, args.plan) } else { create(args) }
+    if args.update { update(&args.dir, args.plan, args.drop_old_prefixes) } else { create(args) }
 }
 
 fn create(SetupArgs { dir, mut plan, tunnel_secret_file, .. }: SetupArgs) -> Result<(), CliError> {
@@ -85,7 +89,7 @@ fn create(SetupArgs { dir, mut plan, tunnel_secret_file, .. }: SetupArgs) -> Res
     );
     files.insert(TUNNEL_SECRET_FILE.into(), secret.unwrap_or_else(|| random_secret().into()));
     let authority = archives::new_authority(&id, &mut files)?;
-    write(&dir, &plan, text, &authority, files)?;
+    write(&dir, &mut plan, text, &authority, files)?;
     output::print(format_args!(
         "{}\n\nInstall each member, then verify the cluster:\n{}  ssh root@{first} holdfast verify\n\n\
          Console: https://{}/, user admin, password (shown only once): {password}",
@@ -96,10 +100,16 @@ fn create(SetupArgs { dir, mut plan, tunnel_secret_file, .. }: SetupArgs) -> Res
     ))
 }
 
-fn update(dir: &Path, added: NetworkPlan) -> Result<(), CliError> {
+fn update(dir: &Path, added: NetworkPlan, drop_old_prefixes: bool) -> Result<(), CliError> {
     let mut plan: NetworkPlan = serde_json::from_slice(&read(&dir.join(PLAN_FILE))?).map_err(|error| {
         CliError::Failure(format!("{} is damaged: {error}", dir.join(PLAN_FILE).display()))
     })?;
+    if drop_old_prefixes {
+        plan.routed.clear();
+    } else if plan.routed.is_empty() {
+        let ipv6 = plan.link_prefixes.iter().chain(&plan.delegated_prefixes).copied().map(IpNet::V6);
+        plan.routed = plan.pools.iter().copied().map(IpNet::V4).chain(ipv6).collect();
+    }
     let known = plan.members.len();
     plan.add_members(added).and_then(|()| plan.validate()).map_err(CliError::Usage)?;
     let mut text = String::from_utf8(read(&dir.join(CONFIG_FILE))?)
@@ -114,7 +124,7 @@ fn update(dir: &Path, added: NetworkPlan) -> Result<(), CliError> {
         (known..plan.members.len()).zip(ids).map(|(index, id)| config_file::member(&plan, index, id)),
     );
     let hosts = Vec::from_iter(running.iter().filter_map(|it| Some(it.address.ip()?.to_string())));
-    write(dir, &plan, text, &open_authority(dir)?, Files::new())?;
+    write(dir, &mut plan, text, &open_authority(dir)?, Files::new())?;
     output::print(overview(dir))?;
     if known == plan.members.len() {
         return Ok(());
@@ -134,7 +144,7 @@ fn update(dir: &Path, added: NetworkPlan) -> Result<(), CliError> {
 /// Derives the remaining files. Nothing is written unless the configuration is valid for every member.
 fn write(
     dir: &Path,
-    plan: &NetworkPlan,
+    plan: &mut NetworkPlan,
     text: String,
     authority: &CertificateAuthority,
     mut files: Files,
@@ -155,6 +165,16 @@ fn write(
             "holdfast: the routers' files lack the BGP password; add it before you use them",
         );
     }
+    // Only the running cluster knows whether sessions still use a former prefix.
+    let current = config.whole_networks();
+    plan.routed.retain(|old| !current.iter().any(|net| net.contains(old)));
+    for old in &plan.routed {
+        output::print_stderr(format_args!(
+            "holdfast: the routers' files keep {old}, which no pool has any more; when its last session has ended, \
+             run this command with --drop-old-prefixes"
+        ));
+    }
+    plan.routed.splice(..0, current);
     files.insert(CONFIG_FILE.into(), text.into());
     files.insert(PLAN_FILE.into(), serde_json::to_vec_pretty(plan).map_err(output::serialization_error)?);
     archives::add(dir, &config, authority, &mut files)?;

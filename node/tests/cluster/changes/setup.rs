@@ -18,6 +18,22 @@ fn run(cluster: &TestCluster, command: &str) -> Option<String> {
 }
 
 #[test]
+fn routers_keep_a_former_prefix_until_it_is_dropped() {
+    let cluster = TestCluster::new();
+    assert_eq!(run(&cluster, SETUP), None);
+    let accepted = |command: &str, (old, new): (&str, &str)| {
+        let file = cluster.path("lns/holdfast.toml");
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace(old, new)).unwrap();
+        assert_eq!(run(&cluster, command), None);
+        let router = fs::read_to_string(cluster.path("lns/core-router-1.bird.conf")).unwrap();
+        [64, 65, 66].map(|byte| router.contains(&format!("100.{byte}.0.0/16")))
+    };
+    assert_eq!(accepted("setup lns --update", ("100.64.", "100.65.")), [true, true, false]);
+    assert_eq!(accepted("setup lns --update", ("100.65.", "100.66.")), [true, true, true]);
+    assert_eq!(accepted("setup lns --update --drop-old-prefixes", ("", "")), [false, false, true]);
+}
+
+#[test]
 fn added_member_derives_its_settings_from_the_shared_file_and_its_certificate() {
     let cluster = TestCluster::new();
     assert_eq!(run(&cluster, SETUP), None);

@@ -60,6 +60,10 @@ pub(crate) struct NetworkPlan {
     /// A network that subscribers must not reach, such as the management network
     #[arg(long = "protect", value_name = "PREFIX", value_delimiter = ',', value_parser = parse_prefix)]
     pub protected: Vec<IpNet>,
+    /// The networks that the routers' files accept, including those of former pools.
+    #[arg(skip)]
+    #[serde(default)]
+    pub routed: Vec<IpNet>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

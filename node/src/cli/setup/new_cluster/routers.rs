@@ -26,7 +26,7 @@ pub(super) fn settings(plan: &NetworkPlan, config: &Config) -> Files {
         config.lacs.iter().flat_map(|lac| lac.addresses.clone()).filter(|net| net.prefix_len() > 0),
     );
     let lac_side = (Vec::from_iter(anycast.addresses.iter().map(|address| IpNet::from(*address))), lacs);
-    let core_side = (config.whole_networks(), vec![Ipv4Net::default().into(), Ipv6Net::default().into()]);
+    let core_side = (plan.routed.clone(), vec![Ipv4Net::default().into(), Ipv6Net::default().into()]);
     let kinds = [
         ("router", &plan.routers, &[&lac_side, &core_side][..]),
         ("lac-router", &plan.lac_routers, &[&lac_side]),
