@@ -2,7 +2,8 @@
 //! pool that contains them. Each tunnel group (a set of tunnels with one owner node) prefers certain blocks
 //! of the pool, called its slices.
 //!
-//! Every query is a lookup in sorted maps. None scans the numbers, however large or full the pool is.
+//! Every query is a lookup in sorted maps. None looks at more than [`CANDIDATES_MAX`] numbers, however large or full the
+//! pool is.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,6 +11,9 @@ use std::time::Duration;
 
 use holdfast_config::pool_slices::PoolPartition;
 use holdfast_protocol::Group;
+
+/// How many free entries of other nodes' slices a node considers.
+const CANDIDATES_MAX: usize = 512;
 
 /// The context in which an address or prefix is allocated for a session.
 #[derive(Clone, Copy)]
@@ -43,7 +47,7 @@ pub(super) struct HoldDown {
 }
 
 /// An integer that identifies an address or a prefix in its pool.
-pub(super) trait PositionInPool: Copy + Ord {
+pub(super) trait PositionInPool: Copy + Ord + Into<u128> {
     /// Returns the previous value, which must exist.
     fn before(self) -> Self;
     /// Returns the next value, which must exist.
@@ -150,7 +154,7 @@ impl<N: PositionInPool> FreeList<N> {
     /// Selects a free entry for a session, without removing it from the list.
     ///
     /// Searches the slices of the session's group first, then those of this node's other groups, which other
-    /// nodes do not normally allocate from, and finally all slices. Each step prefers a never-assigned entry,
+    /// nodes do not normally allocate from, and finally all slices (see [`borrow`]). Each step prefers a never-assigned entry,
     /// and then the one released longest ago. If a number cannot be assigned, `blocked` returns the inclusive
     /// range of unavailable numbers around it.
     pub(super) fn pick(
@@ -174,8 +178,14 @@ impl<N: PositionInPool> FreeList<N> {
             .or_else(|| reusable(&mut home.clone()))
             .or_else(|| lowest_unused(self.bins_starting_at(request.group).filter(own), blocked))
             .or_else(|| reusable(&mut self.bins_starting_at(request.group).filter(own)))
-            .or_else(|| highest_unused(self.bins_starting_at(request.group), blocked))
-            .or_else(|| reusable(&mut self.bins_starting_at(request.group)))
+            .or_else(|| {
+                let bins = || self.bins_starting_at(request.group).map(|(_, bin)| bin);
+                let unused = bins().flat_map(|bin| unused_from_the_top(bin, blocked));
+                let released = bins().flat_map(|bin| bin.released.iter().take_while(|(rest, _)| may(*rest)));
+                let released =
+                    released.map(|(_, number)| *number).filter(|number| blocked(*number).is_none());
+                borrow(unused.chain(released), request)
+            })
     }
 
     /// Returns whether the hold-down time of any entry has passed, even if a node may still forward to its
@@ -221,20 +231,42 @@ fn lowest_unused<'a, N: PositionInPool + 'a>(
     bins.find_map(|(_, bin)| bin.fresh.iter().find_map(free))
 }
 
-/// Returns the highest never-assigned entry of the first bin that has one. This avoids collisions with the
-/// slice's owner, which allocates from the low end.
-fn highest_unused<'a, N: PositionInPool + 'a>(
-    mut bins: impl Iterator<Item = (PoolPartition, &'a PartitionFreeList<N>)>,
-    blocked: &dyn Fn(N) -> Option<(N, N)>,
+/// Returns the never-assigned entries of a bin, highest first, because the slice's owner allocates from the low end.
+fn unused_from_the_top<'a, N: PositionInPool>(
+    bin: &'a PartitionFreeList<N>,
+    blocked: &'a dyn Fn(N) -> Option<(N, N)>,
+) -> impl Iterator<Item = N> {
+    bin.fresh.iter().rev().flat_map(move |(first, last)| {
+        let below = move |at: N| (at > *first).then(|| at.before());
+        let free_from = move |mut at: N| {
+            while let Some((begin, _)) = blocked(at) {
+                at = below(begin)?;
+            }
+            Some(at)
+        };
+        std::iter::successors(free_from(*last), move |at| free_from(below(*at)?))
+    })
+}
+
+/// Selects one of the entries of other nodes' slices, so that nodes that borrow at the same time select different ones.
+///
+/// Each entry is lent to one tunnel group, and a node takes those of its own groups first. When they are used up, the
+/// session's group decides, which no other node has.
+fn borrow<N: PositionInPool>(
+    candidates: impl Iterator<Item = N>,
+    request: AllocationRequest<'_>,
 ) -> Option<N> {
-    let free = |(first, last): (&N, &N)| {
-        let mut at = *last;
-        while let Some((begin, _)) = blocked(at) {
-            at = Some(begin).filter(|begin| begin > first)?.before();
+    // Fibonacci hashing spreads consecutive numbers evenly.
+    let scatter =
+        |number: u128| (number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835) >> 120) as u8;
+    let mut others = Vec::new();
+    for number in candidates.take(CANDIDATES_MAX) {
+        if (request.is_own)(Group::new(scatter(number.into()))) {
+            return Some(number);
         }
-        Some(at)
-    };
-    bins.find_map(|(_, bin)| bin.fresh.iter().rev().find_map(free))
+        others.push(number);
+    }
+    others.get(usize::from(scatter(request.group.get().into())) * others.len() / 256).copied()
 }
 
 /// Returns the entry that was released longest ago, if its hold-down has ended.

@@ -1,5 +1,6 @@
 //! Tests of address allocation and release, in virtual time.
 
+mod competition;
 mod reconfiguration;
 
 use std::assert_matches;

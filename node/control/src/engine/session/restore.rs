@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::Refusal;
+use holdfast_cluster::limits::MEMBERS_MAX;
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::reason::SessionEndCause;
 use holdfast_lns::rows::session_kind::{self, SessionKind};
@@ -24,7 +25,8 @@ use crate::engine::sites;
 const RETRY: Duration = Duration::from_secs(1);
 
 /// How many consecutive rejections by the table a session that is not open may get before it is cleared.
-const REFUSALS_MAX: u32 = 3;
+/// Each call for the last addresses of a pool can lose once to every other member, and more often by chance.
+const REFUSALS_MAX: u32 = 2 * MEMBERS_MAX as u32;
 
 impl SessionEngine {
     pub(super) fn on_restarted(&mut self) {
