@@ -14,10 +14,18 @@ fn oversized_and_endless_files_are_rejected() {
     file.set_len((FILE_MIB_MAX << 20) + 1).expect("a hole");
     for path in [&sparse, Path::new("/dev/zero")] {
         let error = Config::load_alone(path).expect_err("too large").to_string();
-        assert!(error.contains("larger than 64 MiB"), "{error}");
+        assert!(error.contains("larger than 16 MiB"), "{error}");
         let error = pem::certificates(path).expect_err("too large");
         assert!(error.contains("larger than 4 MiB"), "{error}");
     }
+}
+
+#[test]
+fn endless_list_is_rejected_before_it_is_parsed() {
+    let file = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&file, format!("[ppp]\ndns = [{}]", "1,".repeat(ITEMS_MAX))).expect("written");
+    let error = Config::load_alone(file.path()).expect_err("too many").to_string();
+    assert!(error.contains("the limit for a configuration file"), "{error:.200}");
 }
 
 #[test]
