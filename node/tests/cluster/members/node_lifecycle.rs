@@ -216,3 +216,22 @@ fn rebalance_waits_for_a_member_that_pauses_briefly() {
     assert_eq!(rebalance.end(), Some(0));
     cluster.until_balanced(leader, &[1, 2, 3]);
 }
+
+#[test]
+fn empty_nodes_wait_for_a_member_with_data_and_then_join_it() {
+    let cluster = crate::members::finalize::standalone();
+    let standalone = cluster.start(1);
+    cluster.until_all_groups_owned(1, &[1]);
+    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, ""));
+    let _empty = [2, 3].map(|node| cluster.start(node));
+    let says = |node: u8, words: &str| {
+        let status = cluster.holdfast(&["status", "--config", &format!("{node}.toml")]);
+        String::from_utf8_lossy(&status.stderr).contains(words)
+    };
+    cluster
+        .until("both wait for node 1 alone", || says(2, "node 1 is missing") && says(3, "node 1 is missing"));
+    standalone.stop(Signal::SIGTERM);
+    let _first = cluster.start(1);
+    ["2", "3"].into_iter().for_each(|node| cluster.retry_on_leader(1, &["add", node]));
+    cluster.until_all_groups_owned(3, &[1]);
+}

@@ -41,7 +41,8 @@ fn fill(group_of: impl Fn(usize) -> u8) -> Vec<usize> {
 
 #[test]
 fn nine_members_fill_a_pool_completely() {
-    let loads: [(&str, fn(usize) -> u8); 3] = [
+    type GroupOfCall = fn(usize) -> u8;
+    let loads: [(&str, GroupOfCall); 3] = [
         ("one tunnel on each member", |call| (call % 9) as u8),
         ("tunnels on four members", |call| [0, 1, 2, 3, 9, 10, 11, 18][call % 8]),
         ("uneven tunnels", |call| (call * call % 251) as u8),
