@@ -209,6 +209,28 @@ fn lns_hostname_resolving_to_the_lac_clears_the_call() {
 }
 
 #[test]
+fn login_for_another_lns_is_refused_by_default_unless_an_endpoint_is_this_one() {
+    let cluster = TestCluster::new();
+    let (ip, own) = (cluster.address(0), cluster.address(4));
+    let endpoints = std::sync::Arc::new(std::sync::Mutex::new(String::new()));
+    let named = endpoints.clone();
+    let radius = MockRadius::accepting_all(&ip, move |reply| {
+        reply.tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, named.lock().unwrap().as_bytes());
+    });
+    let _daemon = start(&cluster, &crate::accounting::radius_section(&radius));
+    let mut caller = lac(&cluster);
+    let other = cluster.address(1);
+    for (number, (endpoint, is_served)) in
+        (1..).zip([(other.clone(), false), ("localhost".to_owned(), false), (format!("{other},{own}"), true)])
+    {
+        endpoints.lock().unwrap().clone_from(&endpoint);
+        let call = caller.place_call(number);
+        caller.until("the login is decided", |it| it.lac.call(call).over || it.lac.call(call).client.is_up());
+        assert_eq!(caller.lac.call(call).client.is_up(), is_served, "{endpoint}");
+    }
+}
+
+#[test]
 fn the_idle_timeout_ends_a_switched_session() {
     let cluster = TestCluster::new();
     let lns = MockLns::start(&cluster.address(1), false);

@@ -1,13 +1,15 @@
 //! Tests the RADIUS accounting records: Start, Interim-Update and Stop.
 
+use std::net::UdpSocket;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_aaa::accounting::interim_schedule;
-use holdfast_aaa::radius::{Code, Packet};
+use holdfast_aaa::accounting::{interim_schedule, radclient_text};
+use holdfast_aaa::radius::request::RequestContent;
+use holdfast_aaa::radius::{Builder, Code, Packet};
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_host::{Error, Result, wait};
-use holdfast_lab::freeradius::{AccountingRecord, FreeRadius, SECRET};
+use holdfast_lab::freeradius::{self, AccountingRecord, FreeRadius, SECRET};
 use holdfast_lab::load_generator::{Command, HangUpMethod, Simulator};
 use holdfast_protocol::{SessionId, TunnelId};
 use nix::sys::signal::Signal;
@@ -24,6 +26,10 @@ pub(super) const TESTS: &[Test] = &[
     Test {
         name: "freeradius: S-160, accounting survives a server outage with a node restart",
         run: stop_survives_server_outage_and_restart,
+    },
+    Test {
+        name: "freeradius: radclient sends an undelivered record unchanged",
+        run: radclient_replays_the_text,
     },
     Test { name: "the session time includes the node's downtime", run: session_time_includes_downtime },
 ];
@@ -210,4 +216,47 @@ fn stop_survives_server_outage_and_restart(program: &Path) -> Result<()> {
     let is_same =
         |pair: &[AccountingRecord]| pair[0].get("Acct-Input-Octets") == pair[1].get("Acct-Input-Octets");
     fixture.expect(records(&radius, "Stop").windows(2).all(is_same), || radius.records())
+}
+
+fn radclient_replays_the_text(_: &Path) -> Result<()> {
+    // The server is not asked, but its start fetches radclient.
+    let _radius = FreeRadius::start(USERS)?;
+    let record = |user: &[u8]| {
+        let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
+        packet
+            .u32(attribute::ACCT_STATUS_TYPE, 2)
+            .u32(attribute::EVENT_TIMESTAMP, 1_800_000_000)
+            .octets(attribute::USER_NAME, user)
+            .ipv4(attribute::FRAMED_IP_ADDRESS, [100, 64, 0, 9].into())
+            .u32(attribute::ACCT_INPUT_OCTETS, u32::MAX)
+            .u32(attribute::ACCT_TERMINATE_CAUSE, 11)
+            .octets(attribute::CLASS, b"\0\xff")
+            .tagged_u24(attribute::TUNNEL_TYPE, 1, 3)
+            .tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, b"192.0.2.1")
+            .octets(attribute::FRAMED_INTERFACE_ID, &[1; 8])
+            .octets(attribute::DELEGATED_IPV6_PREFIX, &[0, 32, 0x20, 1, 0xd, 0xb8])
+            .vendor(9, 1, b"ip:vrf-id=red");
+        RequestContent::accounting(packet)
+    };
+    let users: [&[u8]; 3] = ["jörg, `x` #1@isp".as_bytes(), b"a\"\\%{1}\n\n", b"\xff"];
+    let failed = |error| Error::io("radclient", error);
+    let (file, socket) =
+        (tempfile::NamedTempFile::new().map_err(failed)?, UdpSocket::bind("127.0.0.1:0").map_err(failed)?);
+    let text = users.map(|user| radclient_text::format(user, &record(user))).concat();
+    std::fs::write(&file, &text).and_then(|()| socket.set_read_timeout(Some(TIMEOUT))).map_err(failed)?;
+    let mut radclient = freeradius::radclient(None)?;
+    radclient.args(["-q", "-r", "1", "-t", "1", "-f"]).arg(file.path());
+    radclient
+        .args([&socket.local_addr().map_err(failed)?.to_string(), "acct", SECRET])
+        .status()
+        .map_err(failed)?;
+    for user in users {
+        let mut buffer = [0; 4096];
+        let length = socket.recv(&mut buffer).map_err(failed)?;
+        let sent = RequestContent::from_accounting_packet(&buffer[..length]);
+        if !sent.is_some_and(|sent| sent.is_same(&record(user))) {
+            return Err(Error::unmet(format!("radclient sent {:02x?} for\n{text}", &buffer[..length])));
+        }
+    }
+    Ok(())
 }

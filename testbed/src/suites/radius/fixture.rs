@@ -32,28 +32,31 @@ pub(super) fn server(auth_port: u16, acct_port: u16, secret: &str, more: &str) -
 impl RadiusFixture {
     /// Starts a node with `sections` appended to its configuration.
     pub(super) fn open(program: &Path, sections: &str) -> Result<Self> {
-        Self::start(program, "100.64.0.0/24", sections, |_| {})
+        Self::open_with_pool(program, "100.64.0.0/24", sections)
     }
 
     /// Like [`Self::open`], with the given pool.
     pub(super) fn open_with_pool(program: &Path, pool: &'static str, sections: &str) -> Result<Self> {
-        Self::start(program, pool, sections, |_| {})
+        Self::start(program, Settings { pool, sections: sections.to_owned(), ..Settings::default() }, |_| {})
     }
 
     /// Like [`Self::open_with_pool`], with fault injection enabled.
     pub(super) fn open_for_faults(program: &Path, pool: &'static str, sections: &str) -> Result<Self> {
-        Self::start(program, pool, sections, |daemon| {
-            daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
-        })
+        Self::start(
+            program,
+            Settings { pool, sections: sections.to_owned(), ..Settings::default() },
+            |daemon| {
+                daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
+            },
+        )
     }
 
-    fn start(
+    pub(super) fn start(
         program: &Path,
-        pool: &'static str,
-        sections: &str,
+        settings: Settings,
         prepare: impl FnOnce(&mut Daemon),
     ) -> Result<Self> {
-        let settings = Settings { shards: 1, pool, sections: sections.to_owned(), ..Settings::default() };
+        let settings = Settings { shards: 1, ..settings };
         let mut node = NodeUnderTest::with(program, &settings).map_err(|error| Error::io("node", error))?;
         prepare(&mut node.daemon);
         node.daemon.start().map_err(Error::unmet)?;

@@ -6,16 +6,21 @@ use std::path::Path;
 use holdfast_host::{Error, Result};
 use holdfast_lab::apt::DebianRelease;
 use holdfast_lab::freeradius::{FreeRadius, SECRET, SERVER_NAME};
-use holdfast_lab::load_generator::{AllowedAuthMethods, SessionState};
+use holdfast_lab::load_generator::{AllowedAuthMethods, LoadGeneratorConfig, SessionState, Simulator};
+use holdfast_lab::node_config::Settings;
 
 use super::Test;
-use super::fixture::{RadiusFixture, server};
+use super::fixture::{RadiusFixture, dial, server};
 
 pub(super) const TESTS: &[Test] = &[
     Test { name: "freeradius: PAP, CHAP, MS-CHAPv2", run: each_authentication },
     Test {
         name: "freeradius: Access-Reject, Access-Challenge and an unsupported Service-Type",
         run: refusals,
+    },
+    Test {
+        name: "freeradius: proxy authentication counts only from an identified LAC",
+        run: proxy_authentication,
     },
     Test { name: "freeradius: fixed address, pool by name", run: addresses },
     Test { name: "freeradius: the attributes of the Access-Request", run: requests },
@@ -203,4 +208,28 @@ fn by_tls(program: &Path) -> Result<()> {
     let fixture = open(&key, &format!("server_name = \"{SERVER_NAME}\""))?;
     let up = fixture.expect_up("ada");
     up.map(drop).map_err(|error| Error::unmet(format!("{error}\n{}", radius.log())))
+}
+
+fn proxy_authentication(program: &Path) -> Result<()> {
+    let radius = FreeRadius::start(USERS)?;
+    for (lac, renegotiated) in
+        [("addresses = ['127.0.0.0/8']", 0), ("host_name = '*'", 1), ("addresses = ['0.0.0.0/0']", 1)]
+    {
+        let sections = server(radius.auth_port, 0, SECRET, "");
+        let fixture =
+            RadiusFixture::start(program, Settings { lac, sections, ..Settings::default() }, |_| {})?;
+        let plan = LoadGeneratorConfig {
+            target: fixture.node.daemon.address(),
+            sessions: 1,
+            user: "bob".into(),
+            password: "hello".into(),
+            proxy: true,
+            ..LoadGeneratorConfig::default()
+        };
+        let mut simulator = Simulator::start_thread(&plan).map_err(Error::unmet)?;
+        let (session, report) = (dial(&mut simulator)?, simulator.report().map_err(Error::unmet)?);
+        let is_right = session.state == SessionState::Open && report.sessions_renegotiated == renegotiated;
+        fixture.expect(is_right, || format!("{lac}: {report:?}"))?;
+    }
+    Ok(())
 }
