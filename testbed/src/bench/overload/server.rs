@@ -39,6 +39,12 @@ impl ServerUnderTest {
             sections: case.radius.map(section).unwrap_or_default(),
             ..Default::default()
         })?;
+        // Proxy authentication counts only from LACs that a profile identifies.
+        for node in bed.nodes.values().filter(|_| case.proxy) {
+            node.reconfigure(|text| {
+                format!("[[lac]]\nname = 'listed'\naddresses = ['10.10.0.0/16']\n{text}")
+            })?;
+        }
         let radius_stall = match case.radius {
             Some(speed) => Some(
                 speed.start(bed.core.enter(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, RADIUS_PORT)))??)?,
