@@ -87,6 +87,14 @@ impl<L: LogStore> Survivor<L> {
         Ok(survivor)
     }
 
+    /// Like [`Self::read`], for a node that is the only voter. Returns `None` for any other node.
+    pub fn read_alone(log: L, node: NodeId) -> Result<Option<Self>, RecoverError> {
+        match Self::replay(log, node, apply) {
+            Err(RecoverError::Nothing | RecoverError::Removed(_)) => Ok(None),
+            replayed => Ok(Some(replayed?).filter(|survivor| survivor.check_has_peers().is_err())),
+        }
+    }
+
     /// Like [`Self::read`], but leaves out what `repair` names, and returns an error for an entry that
     /// panics. A node without other members can be repaired too.
     pub fn read_repaired(log: L, node: NodeId, repair: &Repair) -> Result<Self, RepairError> {

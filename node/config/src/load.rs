@@ -52,7 +52,7 @@ impl Config {
             validate
                 .into_iter()
                 .for_each(|validate| check::check_certificate_files(config, reader, validate));
-            if !reader.has_mistakes() {
+            if !reader.has_errors() {
                 warnings::check(config, reader);
                 for (key, text) in missing(config) {
                     reader.mistake(&key, text);
@@ -74,11 +74,11 @@ impl Config {
         let values =
             merge(&text, variables, &reader).map_err(|error| file_error(file, None, error.to_string()))?;
         upgrade::note_new_keys(&values, version, &reader);
-        if !reader.has_mistakes() {
+        if !reader.has_errors() {
             return Ok(Vec::new());
         }
         let lines = LineNumbers::of(&text).map_err(|error| file_error(file, error.line, error.text))?;
-        Ok(reader.into_mistakes(&lines))
+        Ok(reader.into_errors(&lines))
     }
 
     /// Parses `text` with overrides from `environment`, without any I/O. `file` is used only in error
@@ -95,7 +95,7 @@ impl Config {
     /// subscriber.
     pub fn parse_to_check(file: &Path, text: &str) -> Result<Self, LoadError> {
         Self::read(file, text, [], SecretFileAccess::Unread, |config, reader| {
-            if !reader.has_mistakes() {
+            if !reader.has_errors() {
                 warnings::check(config, reader);
             }
         })
@@ -123,10 +123,10 @@ impl Config {
         let config = sections::read(Section::root(&reader, values));
         check::check(&config, &reader);
         files(&config, &reader);
-        if errors.is_empty() && !reader.has_mistakes() {
+        if errors.is_empty() && !reader.has_errors() {
             return Ok(config);
         }
-        let mut all = reader.into_mistakes(&lines()?);
+        let mut all = reader.into_errors(&lines()?);
         all.extend(errors);
         Err(LoadError::Mistakes(all))
     }

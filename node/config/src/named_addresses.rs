@@ -97,9 +97,10 @@ pub fn singles(nets: impl Iterator<Item = IpNet>) -> impl Iterator<Item = IpAddr
 mod tests {
     use super::*;
 
-    const FILE: &str = "[[radius]]\naddress = '10.0.0.1'\nsecret = 's'\nauth_port = 1645\nacct_port = 0\n\
+    const FILE: &str = "addresses = ['10.0.0.3', '10.1.0.0/16']\n\
+        [[radius]]\naddress = '10.0.0.1'\nsecret = 's'\nauth_port = 1645\nacct_port = 0\n\
         [[coa_client]]\naddress = '10.0.0.2'\nsecret = 's'\n[[coa_client]]\naddress = '0.0.0.0/0'\nsecret = 's'\n\
-        [[lac]]\nname = 'm'\naddresses = ['10.0.0.3', '10.1.0.0/16']\n[ppp]\ndns = ['10.0.0.4']\n\
+        [ppp]\ndns = ['10.0.0.4']\n\
         [[filter]]\nname = 'f'\nrules = ['permit in tcp from any to 10.0.0.5 80', 'deny in ip from any to 10.2.0.0/16']\n";
 
     #[test]

@@ -417,8 +417,8 @@ mod tests {
         warns(&[LAC, USER, "[ppp]\necho_interval = \"999ms\"\n"], "echo_interval");
         warns(&[LAC, "[[user]]\nname = \"u\"\npassword = \"he\\new\"\n"], "has a control character");
         warns(
-            &[LAC, USER, "[[coa_client]]\naddress = \"10.0.0.5\"\nsecret = \"s\"\n"],
-            "[coa] listen is not set",
+            &[LAC, USER, "[coa]\nlisten = []\n[[coa_client]]\naddress = \"10.0.0.5\"\nsecret = \"s\"\n"],
+            "[coa] listen is empty",
         );
         let realm = "[[realm]]\nname = \"isp.example\"\nradius = []\n";
         assert_eq!(warnings(&[LAC, USER, RADIUS, realm]), [""; 0], "the users of that realm");

@@ -303,7 +303,7 @@ impl SharedSessionState {
         self.interface_id.load(Relaxed)
     }
 
-    pub(crate) fn set_name_servers(&self, servers: Arc<Vec<IpAddr>>) {
+    pub(crate) fn set_dns_servers(&self, servers: Arc<Vec<IpAddr>>) {
         // Avoid needless stores: each one has to synchronize with every thread.
         if *self.name_servers.load() != servers {
             self.name_servers.store(servers);

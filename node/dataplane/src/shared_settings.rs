@@ -20,7 +20,7 @@ pub fn write(table: &ForwardingTable, update: &TableUpdate) {
             entry.shared.buckets.set(&entry.limits);
             entry.shared.set_takes(entry.mtu);
             entry.shared.set_interface_id(entry.interface_id);
-            entry.shared.set_name_servers(entry.name_servers.clone());
+            entry.shared.set_dns_servers(entry.name_servers.clone());
             if let Some(known) = find((entry.tunnel, entry.session)) {
                 entry.shared.set_onward(known.onward());
             }

@@ -89,7 +89,7 @@ async fn wait_for_decision(
     let (me, until) = (config.node.id, Instant::now() + RECONNECT_INTERVAL);
     loop {
         let finding = match decide(me, others, &reports.snapshot()) {
-            // Nobody would add this node again. `cluster_identity_check` refuses the start, and names the remedy.
+            // No member would add this node again. `cluster_identity_check` refuses the start, and names the remedy.
             BootstrapDecision::LostDisk if !config.is_automatic() => BootstrapDecision::Bootstrap,
             finding => finding,
         };

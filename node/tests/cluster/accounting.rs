@@ -210,7 +210,7 @@ fn shutdown_with_disconnect_fails_until_the_stops_are_delivered() {
 
     server.set_silent(false);
     let _daemon = cluster.start(1);
-    cluster.until_all_groups_owned(1, &[1]);
+    cluster.until("the node runs", || cluster.holdfast(&["status", "--config", "1.toml"]).status.success());
     cluster.until("the command succeeds", || disconnect().status.success());
     assert_eq!(server.status_sequence().last(), Some(&OFF));
 }

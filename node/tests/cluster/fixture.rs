@@ -270,3 +270,15 @@ pub(crate) fn member(status: &Value, node: u8, key: &str) -> Value {
 pub(crate) fn others(than: u8) -> Vec<u8> {
     (1..=3).filter(|node| *node != than).collect()
 }
+
+impl TestCluster {
+    /// Forms the cluster with nodes 1 and 2. Node 3 only shows them that it is empty: it then waits for a node 4.
+    pub(crate) fn start_two_of_three(&self) -> [Process; 2] {
+        self.configure(3, &[1, 2, 3, 4], POOL, "");
+        let (daemons, third) = ([1, 2].map(|node| self.start(node)), self.start(3));
+        self.until_all_groups_owned(1, &[1, 2]);
+        third.stop(Signal::SIGKILL);
+        self.configure(3, &[1, 2, 3], POOL, "");
+        daemons
+    }
+}

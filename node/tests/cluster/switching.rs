@@ -152,13 +152,8 @@ fn s_207_sessions_are_switched_by_realm_and_by_radius() {
     // The next LNS rejects an unknown user, and the rejection reaches the caller.
     let (is_up, printed) = call("nobody@shop.example");
     assert!(!is_up, "{printed}");
-    let loops = format!("{}@next.example", fixture.address(1));
-    let (is_up, _) = call(&loops);
-    assert!(!is_up);
-    fixture.until("the refusal to switch to this node is explained", || {
-        let why = fixture.holdfast(&["why", &loops, "--config", "2.toml"]);
-        text(&why.stdout).contains("switching loop")
-    });
+    let (is_up, printed) = call(&format!("{}@next.example", fixture.address(1)));
+    assert!(is_up && printed.contains("100.64.0."), "a reply that names a member is served here: {printed}");
     stop_all(cluster, Signal::SIGTERM);
 }
 

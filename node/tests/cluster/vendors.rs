@@ -63,7 +63,7 @@ fn the_lac_of_each_vendor_connects_calls_before_and_after_a_failover() {
 fn a_fault_of_one_realm_causes_a_lockout_only_if_configured() {
     let cluster = TestCluster::new();
     let more = format!(
-        "[l2tp]\n[[realm]]\nname = 'shop'\nradius = ['shop']\n\
+        "[aaa]\nradius = []\n[l2tp]\n[[realm]]\nname = 'shop'\nradius = ['shop']\n\
          [[radius]]\ngroup = 'shop'\naddress = '{0}'\nacct_port = 0\nsecret = 's'\ntimeout = '500ms'\ntries = 1\n\
          [[forward]]\nname = 'far'\nrealms = ['far']\nendpoints = ['{0}']\n",
         cluster.address(4)

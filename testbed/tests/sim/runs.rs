@@ -190,8 +190,7 @@ fn rejected_address_affects_only_its_own_session() {
             }
         }
         for (session, (started, refused)) in sessions {
-            // A call is cleared after its third consecutive rejection.
-            assert_eq!(started, (1 + refused).min(3), "seed {seed}, session {session:?}");
+            assert_eq!(started, 1 + refused, "seed {seed}, session {session:?}");
             refusals += refused;
         }
     }

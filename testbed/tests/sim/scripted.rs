@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION, GAP_COPIES_FROM};
 use holdfast_cluster::records::{SessionRow, SessionState, TunnelState};
+use holdfast_cluster::{AddressRefusal, Refusal};
 use holdfast_cluster::{Effect, Timers};
 use holdfast_lab::caller::data_message;
 use holdfast_lab::vendor_profiles::VendorProfile;
@@ -529,8 +530,13 @@ fn addresses_refused_after_an_outage(bug: Option<Bug>) -> Outcome<u64> {
     script.fault(Fault::Partition { paths, duration: ms(40_000) }, 45_000)?;
     script.world.add_lac();
     script.exempt = bug.map(|_| "call-setup");
-    script.wait(40_000)?;
-    Ok(script.world.metrics.get(Counter::AddressRefused))
+    // Two nodes may also pick the same free address of so small a pool, which is another matter.
+    let mut in_hold_down = 0;
+    script.watch(40_000, |_, event| {
+        let ObservedEvent::Refused { refusal: Refusal::Address { why, .. }, .. } = event else { return };
+        in_hold_down += u64::from(why == AddressRefusal::Resting);
+    })?;
+    Ok(in_hold_down)
 }
 
 #[test]

@@ -85,7 +85,7 @@ fn a_stripped_realm_selects_no_vrf_at_a_shared_server() {
     let rejected_at = |group| ("ada@firm", group, None, Err("strip_realm"));
     assert_logins(&[&firm(&["main"])], &[("ada@firm", "main", None, Ok("red"))]);
     assert_logins(
-        &[STRIP, &firm(&["main"])],
+        &[STRIP, ONLY_MAIN, &firm(&["main"])],
         &[
             rejected_at("main"),
             ("ada@x@FIRM", "main", None, Err("strip_realm")),
@@ -95,7 +95,7 @@ fn a_stripped_realm_selects_no_vrf_at_a_shared_server() {
         ],
     );
     assert_logins(
-        &[STRIP, &firm(&["own", "main", "spare"])],
+        &[STRIP, "[aaa]\nradius = ['main', 'spare']\n", &firm(&["own", "main", "spare"])],
         &[("ada@firm", "own", None, Ok("red")), rejected_at("main"), rejected_at("spare")],
     );
     for other_use in [
@@ -114,7 +114,7 @@ fn a_realm_with_its_own_servers_keeps_its_vrf() {
     let realms = ["firm", "alias"].map(|name| realm(name, &["own", "spare"], "vrf = 'red'")).concat();
     let accepted_at = |group| ("ada@firm", group, None, Ok("red"));
     assert_logins(&[STRIP, ONLY_MAIN, &realms], &["own", "spare"].map(accepted_at));
-    assert_logins(&[STRIP, &realms], &[accepted_at("own"), ("ada", "own", None, Err("[aaa] radius"))]);
+    assert_logins(&[STRIP, &realms], &["own", "spare"].map(accepted_at));
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn a_made_up_realm_does_not_leave_the_vrf_of_the_default_realm() {
         [("vrf = 'red'", None, None), ("allowed_vrfs = ['red']", Some("red"), Some("blue"))]
     {
         assert_logins(
-            &[STRIP, "default_realm = 'Firm'\n", &realm("firm", &["main"], keys)],
+            &[STRIP, "default_realm = 'Firm'\n", ONLY_MAIN, &realm("firm", &["main"], keys)],
             &[
                 ("ada", "main", named, Ok("red")),
                 ("ada@firm", "main", named, Ok("red")),
@@ -141,7 +141,7 @@ fn allowed_vrfs_follow_a_resellers_servers_to_other_logins() {
         &[ONLY_MAIN, &reseller],
         &[("ada@reseller", "own", Some("blue"), Ok("blue")), ("ada", "main", Some("red"), Ok("red"))],
     );
-    assert_logins(&[&reseller], &[("ada", "own", None, Err("[aaa] radius")), limited("ada", "spare")]);
+    assert_logins(&[&reseller], &[("ada", "main", Some("red"), Ok("red"))]);
     assert_logins(
         &["[aaa]\nradius = ['main', 'spare', 'own']\n", &reseller],
         &[
@@ -158,10 +158,9 @@ fn allowed_vrfs_follow_a_resellers_servers_to_other_logins() {
 
 #[test]
 fn a_realms_group_that_may_be_the_operators_own_gets_a_warning() {
-    for (group, keys) in [("own", ""), ("main", "allowed_vrfs = ['blue']")] {
-        let warnings = with_groups(&[&realm("reseller", &[group], keys)]).warnings().concat();
-        assert!(warnings.contains(&format!("includes the RADIUS group {group:?}")), "{warnings}");
-    }
+    let reseller = realm("reseller", &["main"], "allowed_vrfs = ['blue']");
+    let warnings = with_groups(&[ONLY_MAIN, &reseller]).warnings().concat();
+    assert!(warnings.contains("includes the RADIUS group \"main\""), "{warnings}");
 }
 
 #[test]

@@ -31,7 +31,7 @@ mod tests {
         for (listen, expected) in
             [("192.0.2.1", [true, false, false, false]), ("0.0.0.0", [true, true, false, false])]
         {
-            let config = crate::test_config::with(&format!("[node]\nlisten = ['{listen}']\n"));
+            let config = crate::test_config::with(&format!("[node]\nlisten = ['{listen}:1701']\n"));
             assert_eq!(
                 endpoints.map(|it| config.is_own_endpoint(it.parse().expect("valid"), &host)),
                 expected

@@ -77,7 +77,7 @@ impl Reader {
     }
 
     /// Whether any error has been recorded.
-    pub(crate) fn has_mistakes(&self) -> bool {
+    pub(crate) fn has_errors(&self) -> bool {
         !self.mistakes.borrow().is_empty()
     }
 
@@ -105,7 +105,7 @@ impl Reader {
     }
 
     /// Returns all errors: first those in the file, sorted by line, then those in the environment.
-    pub(crate) fn into_mistakes(self, lines: &LineNumbers) -> Vec<ValidationError> {
+    pub(crate) fn into_errors(self, lines: &LineNumbers) -> Vec<ValidationError> {
         let placed =
             |(key, text): (String, String)| ValidationError { place: self.place(lines, &key), key, text };
         let mut errors: Vec<ValidationError> = self.mistakes.take().into_iter().map(placed).collect();
@@ -138,7 +138,7 @@ impl<'r> Section<'r> {
         let reader = Reader::new(PathBuf::new(), BTreeMap::new(), SecretFileAccess::Unread);
         let value = |(key, text): (&str, &str)| (key.to_owned(), Value::new(Some(&String::new()), text));
         let result = read(Section::root(&reader, entry.into_iter().map(value).collect()));
-        assert!(!reader.has_mistakes(), "a default is invalid: {:?}", reader.mistakes);
+        assert!(!reader.has_errors(), "a default is invalid: {:?}", reader.mistakes);
         result
     }
 

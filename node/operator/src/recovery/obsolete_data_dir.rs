@@ -95,8 +95,7 @@ fn save_bills(config: &Config) -> io::Result<()> {
         return Ok(());
     };
     let log = DiskLog::open(data_dir).map_err(io::Error::other)?;
-    let survivor = Survivor::read(log, config.node.id).map_err(io::Error::other)?;
-    if survivor.members().voters.len() == 1 {
+    if let Some(survivor) = Survivor::read_alone(log, config.node.id).map_err(io::Error::other)? {
         let since = Duration::from_millis(survivor.table().elapsed_ms().saturating_sub(promoted_ms));
         obsolete_table::save_records(config, survivor.table(), since)?;
     }

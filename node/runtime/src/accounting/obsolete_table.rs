@@ -1,4 +1,4 @@
-//! Saves the bills of a node that was promoted by mistake, before it drops its session table.
+//! Saves the bills of the loser of a mistaken promotion, before it drops its session table.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -149,7 +149,7 @@ impl TableThread {
             return;
         };
         for (from, applied) in self.engine.take_decided_assigns() {
-            membership.assign_judged(from, applied);
+            membership.assign_decided(from, applied);
             membership.report_failover(from, self.engine.replica_mut().table());
         }
         let own = LocalStatus {

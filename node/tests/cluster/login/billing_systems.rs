@@ -56,11 +56,10 @@ fn expiry_date_set_by_coa_survives_a_crash_and_a_new_session_timeout() {
         let lns = MockLns::start(&cluster.address(1), false);
         let endpoint = lns.address.to_string();
         let (_radius, daemon) = start(&cluster, &format!("[aaa]\nforward = {is_switched}"), move |reply| {
-            expiring(reply, Duration::DAY).tagged_octets(
-                attribute::TUNNEL_SERVER_ENDPOINT,
-                1,
-                endpoint.as_bytes(),
-            );
+            expiring(reply, Duration::DAY);
+            if is_switched {
+                reply.tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, endpoint.as_bytes());
+            }
         });
         let days_left = || Some(sessions(&cluster, 4)[0]["expires_in_seconds"].as_u64()?.div_ceil(DAY_S));
         let mut caller = lac(&cluster);

@@ -18,6 +18,8 @@ fn expiring_certificate_causes_a_warning_and_is_renewed_by_a_reload() {
     assert!(text(&refused.stderr).contains("--replace"), "{refused:?}");
     assert_eq!(fs::read(cluster.path("pki/node-2.pem")).expect("left"), before);
 
+    let losses = || [1, 2].map(|node| cluster.log(node).matches("lost the connection").count());
+    let at_start = losses();
     let reload = || text(&cluster.holdfast(&["reload", "--config", "2.toml"]).stdout);
     assert!(!reload().contains("certificate"));
     let issued = make(&["--replace", "--days", "20"]);
@@ -26,9 +28,7 @@ fn expiring_certificate_causes_a_warning_and_is_renewed_by_a_reload() {
     let warns = || cluster.status(2)["warnings"].to_string().contains("node-2.pem expires within a day of");
     assert!(warns());
     // Established connections stay up.
-    assert!(
-        !cluster.log(1).contains("lost the connection") && !cluster.log(2).contains("lost the connection")
-    );
+    assert_eq!(losses(), at_start);
 
     let issued = make(&["--replace"]);
     assert!(issued.status.success(), "{}", text(&issued.stderr));

@@ -187,7 +187,9 @@ fn new_cluster_is_finalized_even_if_nodes_restart_before_all_are_up() {
         [1, 2].into_iter().for_each(|node| until_reason(&cluster, node, "node 3 does not answer"));
         daemons
     };
-    drop(start_two());
+    let founders = cluster.start_two_of_three();
+    [1, 2].into_iter().for_each(|node| until_reason(&cluster, node, "node 3 does not answer"));
+    drop(founders);
     let first_two = start_two();
     let status = text(&cluster.holdfast(&["status", "--config", "1.toml"]).stdout);
     assert!(

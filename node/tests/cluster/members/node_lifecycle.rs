@@ -26,7 +26,7 @@ fn groups_of_a_killed_node_fail_over_and_the_cluster_can_restart() {
 #[test]
 fn founding_member_that_starts_late_still_gets_tunnel_groups() {
     let cluster = TestCluster::new();
-    let _first = [1, 2].map(|node| cluster.start(node));
+    let _first = cluster.start_two_of_three();
     cluster.until_all_groups_owned(1, &[1, 2]);
     let _third = cluster.start(3);
     cluster.until_balanced(1, &[1, 2, 3]);
@@ -221,7 +221,7 @@ fn rebalance_waits_for_a_member_that_pauses_briefly() {
 fn empty_nodes_wait_for_a_member_with_data_and_then_join_it() {
     let cluster = crate::members::finalize::standalone();
     let standalone = cluster.start(1);
-    cluster.until_all_groups_owned(1, &[1]);
+    cluster.until("the node runs", || cluster.holdfast(&["status", "--config", "1.toml"]).status.success());
     (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, ""));
     let _empty = [2, 3].map(|node| cluster.start(node));
     let says = |node: u8, words: &str| {
@@ -233,5 +233,6 @@ fn empty_nodes_wait_for_a_member_with_data_and_then_join_it() {
     standalone.stop(Signal::SIGTERM);
     let _first = cluster.start(1);
     ["2", "3"].into_iter().for_each(|node| cluster.retry_on_leader(1, &["add", node]));
-    cluster.until_all_groups_owned(3, &[1]);
+    assert_eq!([2, 3].map(|node| cluster.leader(node)), [cluster.leader(1); 2]);
+    assert_eq!(member(&cluster.status(3), 1, "groups"), member(&cluster.status(1), 1, "groups"));
 }

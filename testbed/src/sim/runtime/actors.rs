@@ -325,10 +325,7 @@ impl Shard {
                 }
                 Output::Frame { fresh_until: Some(end), .. } if end < clock.since_boot() => {}
                 Output::Frame { route, frame, .. } => events.push(frame_event(actor, &route, frame)),
-                Output::AskRadius(request, callback) => match own() {
-                    Actor::Session(ids, _) => events.push(Event::RadiusRequest(ids, request, callback)),
-                    Actor::Tunnel(..) => panic!("only sessions authenticate"),
-                },
+                Output::AskRadius(request, callback) => events.push(Event::RadiusRequest(request, callback)),
                 Output::InspectRadius(ids, login) => {
                     self.post(ActorMessage::Session(ids, SessionInput::RadiusPending(login, None)))
                 }

@@ -59,9 +59,12 @@ impl HungLogins {
         }
     }
 
-    /// The server was silent for all realms, so each gets a trial at once.
-    pub(super) fn on_server_back(&mut self) {
-        self.realms.values_mut().for_each(|realm| realm.next_trial = Duration::ZERO);
+    /// The server was silent for all realms, so each gets a trial at once, unless it hung before the server's last answer.
+    pub(super) fn on_server_back(&mut self, last_answer: Duration) {
+        self.realms
+            .values_mut()
+            .filter(|realm| !realm.is_hung(last_answer))
+            .for_each(|realm| realm.next_trial = Duration::ZERO);
     }
 
     pub(super) fn forget_idle(&mut self, now: Duration) {

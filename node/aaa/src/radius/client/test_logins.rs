@@ -83,9 +83,9 @@ impl TestSeries {
                 return;
             }
         }
-        self.last_answer = Some(now);
+        let last_answer = self.last_answer.replace(now);
         if was_silent {
-            self.hung.on_server_back();
+            self.hung.on_server_back(last_answer.unwrap_or_default());
         }
     }
 

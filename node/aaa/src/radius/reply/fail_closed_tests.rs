@@ -312,8 +312,6 @@ fn ignored_attributes_are_reported() {
         ((4874, 25, b"default"), "ERX-Redirect-VR-Name"),
         ((311, 8, &[0, 0, 0, 2]), "MS-MPPE-Encryption-Types"),
         (cisco_av_pair("shell:priv-lvl=15"), "Cisco-AVPair shell:priv-lvl"),
-        (cisco_av_pair("vpdn:ip-addresses=192.0.2.1"), "Cisco-AVPair vpdn:ip-addresses"),
-        ((0, 67, b"192.0.2.1"), "Tunnel-Server-Endpoint"),
     ] {
         let login = login("", &[sent]);
         assert!(login.accepted().next.is_empty());
@@ -384,7 +382,7 @@ fn numeric_value_that_is_a_configured_name_is_not_parsed_as_a_rate() {
     assert_eq!((filter.rates(), filter.passes(INTERNET)), ((0, 0), (false, false)));
     assert_eq!(login("", &[(0, 11, b"100M")]).rates(), (100_000, 40_000));
     assert_eq!(login("", &[(14988, 8, b"100M")]).rates(), (100_000, 40_000));
-    assert_eq!(login("", &[(0, 11, b"102")]).rates(), (102, 102));
+    assert_eq!(login("", &[(0, 11, b"512")]).rates(), (512, 512));
 }
 
 #[test]

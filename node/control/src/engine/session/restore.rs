@@ -94,7 +94,7 @@ impl SessionEngine {
         if std::mem::take(&mut self.restarting) {
             self.request(SessionRequest::BegunAnew);
         }
-        // Whoever chooses the CHAP challenge can replay a recorded login, here or at the next LNS.
+        // A peer that chooses the CHAP challenge can replay a recorded login, here or at the next LNS.
         let proxy = proxy.filter(|_| tunnel.is_identified(&self.shard.shared.config.load()));
         if session_kind::may_be_switched(&row) && self.restore_switching(&row, proxy) {
             return;

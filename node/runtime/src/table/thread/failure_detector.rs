@@ -188,7 +188,7 @@ impl FailureDetector {
 
     /// Records that an Assign proposal was decided or lost. `applied` is the last applied log index at that
     /// time.
-    pub(crate) fn assign_judged(&mut self, from: NodeId, applied: u64) {
+    pub(crate) fn assign_decided(&mut self, from: NodeId, applied: u64) {
         self.core.handle_verdict(from, applied);
     }
 

@@ -70,6 +70,9 @@ impl Scenario {
                     }
                 }
             }
+            if self.down.contains(&second) {
+                replies.clear();
+            }
             for (_, index, packet) in replies.extract_if(.., |(at, ..)| *at <= second) {
                 nodes[index].reply(&packet, Code::ACCESS_ACCEPT, signed);
             }
