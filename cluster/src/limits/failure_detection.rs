@@ -69,4 +69,4 @@ pub(crate) const ASIDE_RETRY_MS: u64 = 1_000;
 
 /// Grace period for a restarted process that has registered in the table, in milliseconds. If it has not
 /// answered a probe by then, it loses its groups.
-pub(crate) const REBORN_GRACE_MS: u64 = 1_000;
+pub(crate) const RESTART_GRACE_MS: u64 = 1_000;

@@ -59,7 +59,7 @@ pub const ELAPSED_FROM: u32 = 6;
 
 /// First table version in which a full outbox (the queue of pending accounting records) drops the oldest
 /// record of the subscriber line with the most pending records, instead of the oldest record overall.
-pub(crate) const MOST_OWED_FROM: u32 = 7;
+pub(crate) const FAIR_EVICTION_FROM: u32 = 7;
 
 /// First table version with tunnel switching to other LNSs.
 pub const ONWARD_FROM: u32 = 8;

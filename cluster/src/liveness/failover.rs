@@ -20,7 +20,7 @@ use super::degraded::{Service, most_able};
 use super::stall_detection::{Health, without_sick};
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::NodeId;
-use crate::limits::{REASSIGN_PATIENCE_MS, REASSIGN_RETRY_MS, REBORN_GRACE_MS, START_GRACE_MS};
+use crate::limits::{REASSIGN_PATIENCE_MS, REASSIGN_RETRY_MS, RESTART_GRACE_MS, START_GRACE_MS};
 use crate::table::Ownership;
 use crate::ways::Extent;
 
@@ -189,7 +189,7 @@ impl FailoverPlanner {
     }
 
     /// Returns the incarnation of the owner that is to lose its groups. Returns `None` if a new process has
-    /// registered since the owner last answered: that process gets [`REBORN_GRACE_MS`] to answer.
+    /// registered since the owner last answered: that process gets [`RESTART_GRACE_MS`] to answer.
     fn incarnation_to_replace(
         &mut self,
         now: Duration,
@@ -205,7 +205,7 @@ impl FailoverPlanner {
             Some(_) if is_planted(Bug::SlowFailover) && now < known.1 + Duration::from_secs(5) => None,
             Some(reported) if reported >= in_table => Some(reported),
             Some(0) | None => Some(in_table),
-            Some(_) => (now >= known.1 + Duration::from_millis(REBORN_GRACE_MS)).then_some(in_table),
+            Some(_) => (now >= known.1 + Duration::from_millis(RESTART_GRACE_MS)).then_some(in_table),
         }
     }
 }

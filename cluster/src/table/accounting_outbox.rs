@@ -14,7 +14,7 @@ use holdfast_protocol::TunnelId;
 use super::outbox_eviction::EvictionIndex;
 use crate::commands::{FinalTraffic, StopTime};
 use crate::extensions::Extensions;
-use crate::limits::{MOST_OWED_FROM, outbox_max};
+use crate::limits::{FAIR_EVICTION_FROM, outbox_max};
 use crate::records::{AccountingKind, AccountingOwed, SessionRow, SocketAddress, Traffic, TunnelRow};
 
 /// A pending accounting record: a Start or Stop that has not been delivered to the RADIUS server yet.
@@ -140,7 +140,7 @@ impl Outbox {
             return None;
         }
         let oldest = self.records.keys().next().copied();
-        let dropped = self.eviction.next_to_evict().filter(|_| version >= MOST_OWED_FROM).or(oldest)?;
+        let dropped = self.eviction.next_to_evict().filter(|_| version >= FAIR_EVICTION_FROM).or(oldest)?;
         self.remove(dropped);
         self.dropped += 1;
         Some(dropped)
@@ -257,13 +257,13 @@ mod tests {
     fn full_outbox_evicts_from_the_subscriber_with_most_records_first() {
         let mut outbox = overfull_outbox();
         assert_eq!(outbox.evict_if_full(crate::limits::MASS_REDIAL_FROM), None);
-        assert_eq!(outbox.evict_if_full(MOST_OWED_FROM), Some(1_000));
-        assert_eq!((outbox.evict_if_full(MOST_OWED_FROM), outbox.dropped), (None, 1));
+        assert_eq!(outbox.evict_if_full(FAIR_EVICTION_FROM), Some(1_000));
+        assert_eq!((outbox.evict_if_full(FAIR_EVICTION_FROM), outbox.dropped), (None, 1));
         let next = OUTBOX_MAX as u64 + 1;
         for more in 0..100 {
             outbox.insert(record(next + more, &format!("new {more}")));
         }
-        let lost: Vec<u64> = std::iter::from_fn(|| outbox.evict_if_full(MOST_OWED_FROM)).collect();
+        let lost: Vec<u64> = std::iter::from_fn(|| outbox.evict_if_full(FAIR_EVICTION_FROM)).collect();
         let expected: Vec<u64> = (1_001..1_100).chain([0]).collect();
         assert_eq!(lost, expected, "the line's last record is treated like any other");
         assert_eq!(outbox.records.len(), OUTBOX_MAX);
@@ -271,7 +271,7 @@ mod tests {
 
     #[test]
     fn older_table_version_evicts_the_oldest_record() {
-        assert_eq!(overfull_outbox().evict_if_full(MOST_OWED_FROM - 1), Some(0));
+        assert_eq!(overfull_outbox().evict_if_full(FAIR_EVICTION_FROM - 1), Some(0));
     }
 
     #[test]

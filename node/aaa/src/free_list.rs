@@ -2,8 +2,8 @@
 //! pool that contains them. Each tunnel group (a set of tunnels with one owner node) prefers certain blocks
 //! of the pool, called its slices.
 //!
-//! Every query is a lookup in sorted maps. None looks at more than [`CANDIDATES_MAX`] numbers, however large or full the
-//! pool is.
+//! Every query is a lookup in sorted maps. None looks at more than [`CANDIDATES_MAX`] numbers, however large or full
+//! the pool is.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -154,9 +154,9 @@ impl<N: PositionInPool> FreeList<N> {
     /// Selects a free entry for a session, without removing it from the list.
     ///
     /// Searches the slices of the session's group first, then those of this node's other groups, which other
-    /// nodes do not normally allocate from, and finally all slices (see [`borrow`]). Each step prefers a never-assigned entry,
-    /// and then the one released longest ago. If a number cannot be assigned, `blocked` returns the inclusive
-    /// range of unavailable numbers around it.
+    /// nodes do not normally allocate from, and finally all slices (see [`borrow`]). Each step prefers a
+    /// never-assigned entry, and then the one released longest ago. If a number cannot be assigned, `blocked` returns
+    /// the inclusive range of unavailable numbers around it.
     pub(super) fn pick(
         &self,
         now: Duration,

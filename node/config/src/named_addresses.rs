@@ -55,7 +55,7 @@ impl Config {
         let listeners = self.coa.listen.iter().chain(http).chain(self.web.iter().flat_map(|web| &web.listen));
         let router_id = self.anycast.as_ref().and_then(|anycast| anycast.router_id);
         let ipv4 = [self.aaa.nas_ip_address, self.l2tp.router_id, router_id].into_iter();
-        (listeners.map(SocketAddr::ip))
+        (listeners.map(SocketAddr::ip).filter(|ip| !ip.is_unspecified()))
             .chain(ipv4.chain(self.sites.iter().map(|site| site.address)).flatten().map(IpAddr::from))
             .chain(self.aaa.nas_ipv6_address.map(IpAddr::from))
             .chain(self.forwards.iter().filter_map(|forward| forward.source))

@@ -272,13 +272,16 @@ pub(crate) fn others(than: u8) -> Vec<u8> {
 }
 
 impl TestCluster {
-    /// Forms the cluster with nodes 1 and 2. Node 3 only shows them that it is empty: it then waits for a node 4.
+    /// Forms the cluster with nodes 1 and 2. Node 3 only shows them that it has no table: its start then fails, because
+    /// its directory names another cluster.
     pub(crate) fn start_two_of_three(&self) -> [Process; 2] {
-        self.configure(3, &[1, 2, 3, 4], POOL, "");
-        let (daemons, third) = ([1, 2].map(|node| self.start(node)), self.start(3));
-        self.until_all_groups_owned(1, &[1, 2]);
-        third.stop(Signal::SIGKILL);
-        self.configure(3, &[1, 2, 3], POOL, "");
+        let daemons = [1, 2].map(|node| self.start(node));
+        fs::create_dir(self.path("3")).and_then(|()| fs::write(self.path("3/cluster"), "other")).unwrap();
+        self.until("nodes 1 and 2 have formed the cluster", || {
+            assert_eq!(self.start(3).end(), Some(1));
+            [1, 2].into_iter().all(|node| self.cluster(node, &["status"]).status.success())
+        });
+        fs::remove_dir_all(self.path("3")).unwrap();
         daemons
     }
 }

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_cluster::Effect;
+use holdfast_cluster::records::Quota;
+use holdfast_telemetry::metrics::Counter;
 
 use crate::sim::configuration::{QUOTA_BYTES, has_quota};
 use crate::sim::{BillingEvent, CallNumber, ObservedEvent, Peer, Scope, World};
@@ -17,6 +19,8 @@ pub(super) struct QuotaUse {
     /// The calls with a quota, by Acct-Session-Id.
     calls: BTreeMap<String, CallNumber>,
     forwarded: BTreeMap<String, u64>,
+    /// The bytes that were deducted from a call's quota, because Stops of its user were pending.
+    deducted: BTreeMap<String, u64>,
     /// The simulation also bills calls before their login. A quota counts from the last such Interim-Update.
     bases: BTreeMap<String, u64>,
     /// The calls that have been online. A later login in the same call gets a new quota.
@@ -28,17 +32,30 @@ pub(super) struct QuotaUse {
 impl QuotaUse {
     pub(super) fn is_used_up(&self, call: CallNumber) -> bool {
         let mut ids = self.calls.iter().filter(|(_, serial)| **serial == call);
-        ids.any(|(id, _)| self.forwarded.get(id) >= Some(&QUOTA_BYTES.into()))
+        ids.any(|(id, _)| {
+            self.forwarded.get(id) >= Some(&(u64::from(QUOTA_BYTES) - self.deducted.get(id).unwrap_or(&0)))
+        })
     }
 
     pub(super) fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         let now = world.now();
         match event {
             _ if !world.setup.quotas => {}
-            ObservedEvent::Effect { effect: Effect::SessionChanged { row, .. }, .. }
+            ObservedEvent::Effect { effect: Effect::SessionChanged { tunnel, session, row, .. }, .. }
                 if row.user().is_some_and(has_quota) =>
             {
                 self.calls.insert(row.acct_session_id.clone(), row.call_serial);
+                let list =
+                    world.furthest_table().and_then(|it| it.tunnel(*tunnel)?.session_extensions(*session));
+                if let Some(quota) = list.and_then(|list| list.get::<Quota>())
+                    && let limit = quota.up.max(quota.down).max(quota.total)
+                    && limit < QUOTA_BYTES.into()
+                {
+                    if world.metrics.get(Counter::LoginsBeforeStop) == 0 {
+                        return Err(format!("the quota is only {limit} bytes, although no Stop was pending"));
+                    }
+                    self.deducted.insert(row.acct_session_id.clone(), u64::from(QUOTA_BYTES) - limit);
+                }
             }
             ObservedEvent::ClientUp { lac, serial, .. }
                 if self.seen.insert(*serial)

@@ -80,7 +80,7 @@ pub enum Event {
         /// The state machine's copy of the row, if the session's own state machine sent the frame.
         known: Option<Arc<SessionRow>>,
     },
-    RadiusRequest(Box<RadiusRequest>, OutcomeCallback),
+    RadiusRequest(Option<SessionIds>, Box<RadiusRequest>, OutcomeCallback),
     /// A session's state machine has been started from its row.
     Started(SessionIds),
     /// The table has rejected a session's change.

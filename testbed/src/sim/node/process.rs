@@ -325,7 +325,7 @@ impl Process {
                 }
             }
             Event::KeysUsed { from, until } => self.fact(ObservedEvent::KeysUsed { from, until }),
-            Event::RadiusRequest(request, callback) => self.ask_radius(*request, callback),
+            Event::RadiusRequest(_, request, callback) => self.ask_radius(*request, callback),
             Event::Started((tunnel, session)) => self.fact(ObservedEvent::PppStarted { tunnel, session }),
             Event::Refused { ids: (tunnel, session), refusal, .. } => {
                 self.fact(ObservedEvent::Refused { tunnel, session, refusal })

@@ -325,7 +325,11 @@ impl Shard {
                 }
                 Output::Frame { fresh_until: Some(end), .. } if end < clock.since_boot() => {}
                 Output::Frame { route, frame, .. } => events.push(frame_event(actor, &route, frame)),
-                Output::AskRadius(request, callback) => events.push(Event::RadiusRequest(request, callback)),
+                Output::AskRadius(request, callback) => match own() {
+                    Actor::Session(ids, _) => events.push(Event::RadiusRequest(Some(ids), request, callback)),
+                    // The Stop of a failed login outlives its session.
+                    Actor::Tunnel(..) => events.push(Event::RadiusRequest(None, request, callback)),
+                },
                 Output::InspectRadius(ids, login) => {
                     self.post(ActorMessage::Session(ids, SessionInput::RadiusPending(login, None)))
                 }

@@ -194,7 +194,8 @@ impl World {
                 self.sent.push(frame);
                 self.send_to_lac(to, message);
             }
-            Event::RadiusRequest(ids, _, callback) => {
+            Event::RadiusRequest(None, ..) => {}
+            Event::RadiusRequest(Some(ids), _, callback) => {
                 self.authentications += 1;
                 if !self.radius_silent {
                     self.answer(ids, callback);

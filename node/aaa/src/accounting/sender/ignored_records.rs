@@ -1,8 +1,8 @@
 //! Retries for an accounting record that a server keeps ignoring while it answers other records.
 //!
 //! Such a record does not mean that the server is down, so other sessions' records continue. The record is retried
-//! separately with exponential backoff, blocks the later records of its own session meanwhile, and moves to a file after
-//! [`IGNORED_RECORD_TIMEOUT`]. Time during which no server answers anything does not count towards that limit.
+//! separately with exponential backoff, blocks the later records of its own session meanwhile, and moves to a file
+//! after [`IGNORED_RECORD_TIMEOUT`]. Time during which no server answers anything does not count towards that limit.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -59,12 +59,15 @@ impl HungLogins {
         }
     }
 
-    /// The server was silent for all realms, so each gets a trial at once, unless it hung before the server's last answer.
-    pub(super) fn on_server_back(&mut self, last_answer: Duration) {
-        self.realms
-            .values_mut()
-            .filter(|realm| !realm.is_hung(last_answer))
-            .for_each(|realm| realm.next_trial = Duration::ZERO);
+    /// The server was silent for all realms, so each gets a trial at once, unless it hung before the last answer.
+    pub(super) fn on_server_back(&mut self, now: Duration, last_answer: Duration) {
+        for realm in self.realms.values_mut() {
+            // A realm that was held back meanwhile is not idle.
+            realm.last_sent = now;
+            if !realm.is_hung(last_answer) {
+                realm.next_trial = Duration::ZERO;
+            }
+        }
     }
 
     pub(super) fn forget_idle(&mut self, now: Duration) {

@@ -85,7 +85,7 @@ impl TestSeries {
         }
         let last_answer = self.last_answer.replace(now);
         if was_silent {
-            self.hung.on_server_back(last_answer.unwrap_or_default());
+            self.hung.on_server_back(now, last_answer.unwrap_or_default());
         }
     }
 
@@ -113,8 +113,8 @@ impl TestSeries {
         self.sent.get_or_insert((now, now)).1 = now;
         self.unanswered_since.get_or_insert(now);
         (self.open, self.is_awaited) = (Some(slot), false);
-        self.hung.forget_idle(now);
         if !self.is_silent(now) {
+            self.hung.forget_idle(now);
             self.was_crowded = self.hung.is_crowd();
         }
     }

@@ -106,7 +106,12 @@ fn hung_realm_leaves_threads_for_the_others() {
     for nodes in [1, 3, 9] {
         let seen = Scenario { nodes, hang: 28, realms: 1, down: 0..0 }.run();
         let served = seen.healthy_login.iter().filter(|second| **second >= SECONDS - 100).count();
-        assert!(served >= 95 * nodes, "{served} logins at {nodes} nodes");
+        assert!(served >= 95 * nodes, "{served} logins at {nodes} nodes: {:?}", {
+            let mut v = seen.healthy_login.clone();
+            v.dedup();
+            v.retain(|s| *s > 200);
+            v
+        });
     }
 }
 
