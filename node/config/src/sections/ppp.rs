@@ -39,8 +39,8 @@ section! {
         /// Clamp the MSS of TCP connections to the session's MTU.
         mss_clamp: bool = value().default(true),
         /// Accept the LCP options and authentication that the LAC negotiated with the subscriber (proxy LCP
-        /// and proxy authentication), if they satisfy the other `[ppp]` settings. Proxy data is never accepted from a LAC that neither
-        /// a challenge, IPsec nor `addresses` identifies.
+        /// and proxy authentication), if they satisfy the other `[ppp]` settings. Proxy data is never accepted from
+        /// a LAC that neither a challenge, IPsec nor `addresses` identifies.
         accept_proxy: bool = value().default(true),
         /// Which session gets an IPv4 address or IPv6 prefix that is already in use. `replace-same-user`: the
         /// new session if both belong to the same user, otherwise the old session. `replace`: always the new

@@ -92,8 +92,8 @@ pub(crate) fn begin(
     None
 }
 
-/// Turns the RADIUS answer for a pending login into a decision. If it `may_wait`, returns `None` while the DNS name of a
-/// tunnel endpoint is being resolved.
+/// Turns the RADIUS answer for a pending login into a decision. If it `may_wait`, returns `None` while the DNS name
+/// of a tunnel endpoint is being resolved.
 pub(crate) fn finish(
     shard: &ShardContext,
     ids: SessionIds,

@@ -96,8 +96,8 @@ impl PendingStopIndex {
 
 impl State {
     fn read_outbox(&mut self, table: &Table) {
-        // No effect reports that a record was delivered. Each sweep removes at least half of the entries, so the cost per
-        // record is constant.
+        // No effect reports that a record was delivered. Each sweep removes at least half of the entries, so the
+        // cost per record is constant.
         if self.stops.users.len() > 2 * table.outbox_len() {
             let delivered =
                 self.stops.users.keys().copied().filter(|sequence| table.owed(*sequence).is_none());

@@ -2,7 +2,7 @@
 //! after 30 s. Time advances in seconds.
 
 use std::assert_matches;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::attribute::USER_NAME;
@@ -40,7 +40,7 @@ impl Scenario {
                     [[pool]]\nname = 'p'\nprefixes = ['100.64.0.0/24']\n";
         let servers = Config::parse("h.toml".as_ref(), file, []).expect("valid").radius;
         let mut nodes = Vec::from_iter((0..self.nodes).map(|_| ClientFixture::new(vec![server(1, 1)])));
-        let (mut threads, mut known, mut replies) = ([0; 32], BTreeSet::new(), Vec::new());
+        let (mut threads, mut known, mut replies) = ([0; 32], BTreeMap::new(), Vec::new());
         let (mut seen, mut recovery, groups) = (Seconds::default(), Recovery::default(), ["main".to_owned()]);
         for second in 0..SECONDS {
             for (index, node) in nodes.iter_mut().enumerate() {
@@ -54,7 +54,9 @@ impl Scenario {
                     node.submit(login_request(second << 16 | line, &name)).expect("taken");
                 }
                 for packet in node.sent() {
-                    if self.down.contains(&second) || !known.insert((index, packet.octets.clone())) {
+                    // The fixture's random numbers repeat, so only a recent copy is a retransmission.
+                    let earlier = known.insert((index, packet.octets.clone()), second);
+                    if self.down.contains(&second) || earlier.is_some_and(|at| second < at + 10) {
                         continue;
                     }
                     let parsed = Packet::parse(&packet.octets).expect("valid");
@@ -106,12 +108,7 @@ fn hung_realm_leaves_threads_for_the_others() {
     for nodes in [1, 3, 9] {
         let seen = Scenario { nodes, hang: 28, realms: 1, down: 0..0 }.run();
         let served = seen.healthy_login.iter().filter(|second| **second >= SECONDS - 100).count();
-        assert!(served >= 95 * nodes, "{served} logins at {nodes} nodes: {:?}", {
-            let mut v = seen.healthy_login.clone();
-            v.dedup();
-            v.retain(|s| *s > 200);
-            v
-        });
+        assert!(served >= 95 * nodes, "{served} logins at {nodes} nodes");
     }
 }
 
