@@ -10,6 +10,7 @@ use super::dead_server_detection::{Event, Health};
 use super::endpoint::{EndpointId, OutstandingPacket, OutstandingPacketKind};
 use super::fair_queue::Ticket;
 use super::identifiers::SocketAndIdentifier;
+use super::reachability_checks::REPLY_TIMEOUT;
 use super::server_selection::{ServerSortKey, rank, serves};
 use super::{Client, ClientTimer, DiscardedReply, Output, RadiusRequest, Random};
 
@@ -110,7 +111,8 @@ impl Client {
         let deadline = exchange.deadline;
         if std::mem::take(&mut exchange.is_held_back) {
             return match () {
-                () if now >= deadline => self.give_up(token),
+                // A trial that cannot wait for its reply would leave a healthy realm hung.
+                () if now + REPLY_TIMEOUT >= deadline => self.give_up(token),
                 () if exchange.request.is_wanted() => self.next_attempt(now, random, token, None),
                 () => self.drop_cancelled(token),
             };
