@@ -25,9 +25,9 @@ use read::{Reader, Section};
 use secret_file::SecretFileAccess;
 
 /// The maximum size of the configuration file in MiB, enough for 100,000 users.
-const FILE_MIB_MAX: u64 = 16;
-/// The most characters in a file that can begin a value or a table. The parsers need up to a kilobyte for each.
-const ITEMS_MAX: usize = 800_000;
+const FILE_MIB_MAX: u64 = 12;
+/// The most characters outside quotes that can begin a value or a table. The parsers need up to 1.4 KiB for each.
+const ITEMS_MAX: usize = 600_000;
 
 impl Config {
     /// Loads the file, with overrides from this process's environment. `validate` validates the cluster's
@@ -156,14 +156,16 @@ pub(crate) fn read_text(file: &Path) -> Result<String, LoadError> {
             source,
         },
     })?;
-    if octets.iter().filter(|octet| b"=,.[{".contains(octet)).count() > ITEMS_MAX {
+    let text = file_encoding::decode(octets).map_err(|error| file_error(file, error.line, error.text))?;
+    let unquoted = text.lines().flat_map(|line| line.split(['"', '\'']).step_by(2));
+    if unquoted.flat_map(|part| part.matches(['=', ',', '.', '[', '{'])).count() > ITEMS_MAX {
         let text = format!(
-            "has more than {ITEMS_MAX} of the characters = , . [ and {{, the limit for a configuration file: check that \
+            "has more than {ITEMS_MAX} keys, values and brackets, the limit for a configuration file: check that \
              this is the right file, or move the users to a RADIUS server"
         );
         return Err(file_error(file, None, text));
     }
-    file_encoding::decode(octets).map_err(|error| file_error(file, error.line, error.text))
+    Ok(text)
 }
 
 fn merge(

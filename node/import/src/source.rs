@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The maximum size of one file, in bytes. 100,000 users take 10 MB.
-pub(crate) const FILE_BYTES_MAX: usize = 64 << 20;
+pub(crate) const FILE_BYTES_MAX: usize = 16 << 20;
 /// The maximum number of files in one import, counting included files.
 pub(crate) const FILES_MAX: usize = 64;
 

@@ -14,7 +14,7 @@ fn oversized_and_endless_files_are_rejected() {
     file.set_len((FILE_MIB_MAX << 20) + 1).expect("a hole");
     for path in [&sparse, Path::new("/dev/zero")] {
         let error = Config::load_alone(path).expect_err("too large").to_string();
-        assert!(error.contains("larger than 16 MiB"), "{error}");
+        assert!(error.contains("larger than 12 MiB"), "{error}");
         let error = pem::certificates(path).expect_err("too large");
         assert!(error.contains("larger than 4 MiB"), "{error}");
     }

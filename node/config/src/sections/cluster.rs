@@ -42,8 +42,8 @@ section! {
         /// according to the `[[member]]` sections in all members' files, without `holdfast cluster` commands.
         automatic: bool = value().default(false).restart(),
         /// What a node with an empty data directory does. `true`: it waits until `holdfast cluster add` adds
-        /// it to an existing cluster. `false`: it creates a new cluster. The key has no effect once the node
-        /// has data.
+        /// it to an existing cluster. `false`: it does the same if a listed member has data, and otherwise creates a
+        /// new cluster with all of them. The key has no effect once the node has data.
         join: bool = value().default(false).restart().per_node(),
         /// Seconds after which an [isolated node](failures.md#partitioned-nodes) stops forwarding traffic. It
         /// must be the same on all members.

@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -46,12 +47,17 @@ pub(super) fn append(path: &Path, records: &str) -> io::Result<()> {
     let _writing = WRITING.lock();
     let directory = path.parent().expect("the file is in the data directory");
     fs::create_dir_all(directory)?;
-    let mut file = File::options().create(true).append(true).open(path)?;
+    let mut file = File::options().create(true).read(true).append(true).open(path)?;
     let length = file.metadata()?.len();
     if length >= FILE_BYTES_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    let written = file.write_all(records.as_bytes()).and_then(|()| file.sync_data());
+    // A power cut or an editor may have left the last record open.
+    let mut end = [0; 2];
+    let is_closed =
+        length == 0 || (file.read_exact_at(&mut end, length.saturating_sub(2)).is_ok() && end == *b"\n\n");
+    let text = [if is_closed { "" } else { "\n\n" }, records].concat();
+    let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_data());
     written.inspect_err(|_| _ = if length == 0 { fs::remove_file(path) } else { file.set_len(length) })?;
     atomic_file::sync_entry(path).and_then(|()| atomic_file::sync_entry(directory))
 }
@@ -129,5 +135,16 @@ mod tests {
         let path = |group| file(Path::new("/data"), group);
         assert_eq!(path("default"), Path::new("/data/undelivered/default.txt"));
         assert_eq!(path("../a.b"), Path::new("/data/undelivered/%2e%2e%2fa%2eb.txt"));
+    }
+
+    #[test]
+    fn records_stay_apart_after_a_torn_write() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = file(dir.path(), "default");
+        for text in ["# ada\nA = 1\n\n", "# bob\nA =", "# kim\nA = 3\n\n"] {
+            append(&path, text).expect("written");
+        }
+        forget(dir.path(), b"bob").expect("rewritten");
+        assert_eq!(fs::read_to_string(&path).expect("it exists"), "# ada\nA = 1\n\n# kim\nA = 3\n\n");
     }
 }

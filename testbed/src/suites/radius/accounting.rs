@@ -245,7 +245,7 @@ fn radclient_replays_the_text(_: &Path) -> Result<()> {
     let text = users.map(|user| radclient_text::format(user, &record(user))).concat();
     std::fs::write(&file, &text).and_then(|()| socket.set_read_timeout(Some(TIMEOUT))).map_err(failed)?;
     let mut radclient = freeradius::radclient(None)?;
-    radclient.args(["-q", "-r", "1", "-t", "1", "-f"]).arg(file.path());
+    radclient.args(["-q", "-p", "3", "-r", "1", "-t", "1", "-f"]).arg(file.path());
     radclient
         .args([&socket.local_addr().map_err(failed)?.to_string(), "acct", SECRET])
         .status()

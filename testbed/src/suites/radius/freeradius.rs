@@ -212,9 +212,11 @@ fn by_tls(program: &Path) -> Result<()> {
 
 fn proxy_authentication(program: &Path) -> Result<()> {
     let radius = FreeRadius::start(USERS)?;
-    for (lac, renegotiated) in
-        [("addresses = ['127.0.0.0/8']", 0), ("host_name = '*'", 1), ("addresses = ['0.0.0.0/0']", 1)]
-    {
+    for (lac, negotiates_itself) in [
+        ("addresses = ['127.0.0.0/8']", false),
+        ("host_name = '*'", true),
+        ("addresses = ['0.0.0.0/0']", true),
+    ] {
         let sections = server(radius.auth_port, 0, SECRET, "");
         let fixture =
             RadiusFixture::start(program, Settings { lac, sections, ..Settings::default() }, |_| {})?;
@@ -227,9 +229,9 @@ fn proxy_authentication(program: &Path) -> Result<()> {
             ..LoadGeneratorConfig::default()
         };
         let mut simulator = Simulator::start_thread(&plan).map_err(Error::unmet)?;
-        let (session, report) = (dial(&mut simulator)?, simulator.report().map_err(Error::unmet)?);
-        let is_right = session.state == SessionState::Open && report.sessions_renegotiated == renegotiated;
-        fixture.expect(is_right, || format!("{lac}: {report:?}"))?;
+        let session = dial(&mut simulator)?;
+        let is_right = session.state == SessionState::Open && (session.lcp_requests > 0) == negotiates_itself;
+        fixture.expect(is_right, || format!("{lac}: {session:?}"))?;
     }
     Ok(())
 }
