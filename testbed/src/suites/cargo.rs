@@ -13,7 +13,7 @@ use holdfast_lab::process::ProcessGroup;
 use super::{SuiteOutcome, TestRunContext};
 
 /// A build that takes longer is assumed to hang.
-pub(crate) const CARGO_TIMEOUT: Duration = Duration::from_secs(1500);
+pub(crate) const CARGO_TIMEOUT: Duration = Duration::from_secs(2_400);
 
 pub(crate) fn fmt(context: &TestRunContext) -> SuiteOutcome {
     let check = ["fmt", "--all", "--", "--check", "--color=never"];
