@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_aaa::accounting::{Request, server_group};
+use holdfast_aaa::accounting::{Request, server_group, stored_nas};
 use holdfast_cluster::Table;
 use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::AccountingKind;
@@ -38,8 +38,7 @@ pub fn save_records(config: &Config, table: &Table, since_promotion: Duration) -
         table.outbox().map(|record| (record.clone(), table.owed_extensions(record.sequence).cloned()));
     let pending = pending.map(|(record, list)| (record, [list.unwrap_or_default(), Extensions::default()]));
     for (record, [own, of_tunnel]) in pending.chain(final_stops(table, since_promotion)) {
-        let is_accounted =
-            |group: &&str| config.radius.iter().any(|it| it.group == *group && it.acct_port != 0);
+        let is_accounted = |group: &&str| stored_nas::accounting_server(config, group).is_some();
         let Some(group) = server_group(&record.session).filter(is_accounted) else { continue };
         let traffic = record.traffic.unwrap_or_else(|| counters.of(&record.session.acct_session_id).into());
         let stored = (own.get().or_else(|| of_tunnel.get()).map(Arc::new), own.get().map(Arc::new));

@@ -1,6 +1,7 @@
 //! The problems of accounting records that cannot be delivered.
 
 use holdfast_aaa::accounting::sender::UnansweredRecords;
+use holdfast_aaa::accounting::stored_nas;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::{Condition, ConditionCode};
 use holdfast_runtime::accounting::undelivered;
@@ -8,8 +9,7 @@ use holdfast_service::human;
 
 pub(super) fn conditions(shared: &NodeHandles) -> Vec<Condition> {
     let (delivery, config) = (&shared.table.published().accounting.delivery, shared.config.load());
-    let has_server =
-        |group: &str| config.radius.iter().any(|server| server.group == group && server.acct_port != 0);
+    let has_server = |group: &str| stored_nas::accounting_server(&config, group).is_some();
     let ignored = delivery.unanswered_records().into_iter().filter(|records| has_server(&records.group));
     let without_server = delivery.stalled_groups().into_iter().filter(|group| !has_server(group)).map(|group| {
         let text = format!(
