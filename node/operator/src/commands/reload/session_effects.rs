@@ -201,7 +201,8 @@ impl Comparison<'_> {
         if has_server(self.old) && !has_server(self.new) {
             self.note(
                 format_args!("radius group {group}"),
-                "accounting records are lost once no member has this group; keep it until the sessions have ended",
+                "accounting records wait once no member has this group, and move to a file after a day; keep the group \
+                 until the sessions have ended",
             );
         }
     }
