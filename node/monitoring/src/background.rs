@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_control::actors::context::NodeHandles;
+use holdfast_io::process::allocator;
 use holdfast_io::tasks::{Task, Tasks};
 
 use crate::backup_lines;
@@ -45,6 +46,7 @@ pub fn spawn_watchers(
     tasks.spawn(Task::optional("certificate-expiry"), &node.config, certificate_log::run);
     tasks.spawn(Task::optional("readiness-log"), sources, readiness::log_problems);
     tasks.spawn(Task::optional("unsupported-sections"), common, unsupported_sections::check_after_startup);
+    tasks.spawn(Task::optional("free-memory"), &(), |()| allocator::purge_periodically());
     let disk = (space.clone(), node.config.load().node.data_dir.clone(), node.metrics.clone());
     tasks.spawn(Task::optional("disk-space"), &disk, |(space, dir, metrics)| {
         disk_space::run(space, dir, metrics)

@@ -7,12 +7,22 @@ pub use mimalloc::MiMalloc as Allocator;
 
 /// The unit in which mimalloc manages memory.
 const PURGE_KIB_MIN: std::ffi::c_long = 64;
+const PURGE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Makes the allocator return free memory after a second, even if that splits a huge page. By default it waits for
 /// whole huge pages, and a few survivors in each then keep the memory of a whole mass disconnect.
 pub fn return_free_memory() {
     mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_min_size, PURGE_KIB_MIN);
     mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_mult, 1);
+}
+
+/// Returns the memory whose second has passed. The allocator does so only while it is busy, so an idle node would keep
+/// the memory of a mass disconnect.
+pub async fn purge_periodically() {
+    loop {
+        tokio::time::sleep(PURGE_INTERVAL).await;
+        crate::tasks::blocking(|| mimalloc::collect(false)).await;
+    }
 }
 
 /// Stops the kernel from giving this process further transparent huge pages. mimalloc asks for them, and some
