@@ -23,9 +23,14 @@ pub fn configured(config: &Config, source_for: impl Fn(IpAddr) -> Option<IpAddr>
             && accounting_server(config, &server.group) == Some(server.address)
             && let Some(address) = source_for(server.address)
         {
-            let mut source = NasSource::default();
-            (source.group, source.address) = (server.group.clone(), octets(address));
-            nas.sources.push(source);
+            // Any member must be able to repeat what the server has seen, also behind NAT.
+            if config.cluster.is_some() {
+                *(if address.is_ipv4() { &mut nas.ipv4 } else { &mut nas.ipv6 }) = octets(address);
+            } else {
+                let mut source = NasSource::default();
+                (source.group, source.address) = (server.group.clone(), octets(address));
+                nas.sources.push(source);
+            }
         }
     }
     nas
@@ -43,8 +48,8 @@ pub fn identity(stored: &NasAttributes) -> NasIdentity {
 /// Returns the attributes with which this node's requests to `group` match the session's Start.
 ///
 /// A session may have begun without a NAS address on a standalone node that has since become a member of a cluster.
-/// The other members then send that node's source address. Nothing is added unless a NAS address is now configured,
-/// because the server may see all nodes behind one NAT address.
+/// The other members then send that node's source address. A standalone node adds nothing unless a NAS address is now
+/// configured, because the server may see it behind a NAT address.
 pub fn identity_for(
     stored: &NasAttributes,
     config: &Config,
@@ -53,8 +58,10 @@ pub fn identity_for(
 ) -> NasIdentity {
     let mut identity = identity(stored);
     if let Some(first) = stored.sources.iter().find(|source| source.group == group) {
-        let ipv4 = config.nas_ipv4().and(address(&first.address));
-        let ipv6 = config.aaa.nas_ipv6_address.and(address::<16, _>(&first.address));
+        let is_member = config.cluster.is_some();
+        let ipv4 = address(&first.address).filter(|_| is_member || config.aaa.nas_ip_address.is_some());
+        let ipv6 =
+            address::<16, _>(&first.address).filter(|_| is_member || config.aaa.nas_ipv6_address.is_some());
         let own = || accounting_server(config, group).and_then(&source_for).map(octets);
         if (ipv4.is_some() || ipv6.is_some()) && own().as_ref() != Some(&first.address) {
             (identity.ipv4, identity.ipv6) = (identity.ipv4.or(ipv4), identity.ipv6.or(ipv6));
@@ -101,5 +108,25 @@ mod tests {
         assert_eq!(sent(&before, &before, 2), None);
         assert_eq!(sent(&after, &before, 2), Some([192, 0, 2, 1].into()));
         assert_eq!(configured(&after, node(1)), configured(&after, node(2)), "the members agree");
+    }
+
+    #[test]
+    fn members_without_a_nas_address_repeat_that_of_the_first_owner() {
+        let cluster = "[cluster]\nid = 'c'\nca = 'ca'\ncertificate = 'c'\nkey = 'k'\n\
+                       [[member]]\nid = 1\naddress = '10.0.0.1:1710'\n\
+                       [[radius]]\ngroup = 'six'\naddress = '2001:db8::5'\nsecret = 's'\n";
+        let (standalone, member) = (config(""), config(cluster));
+        let node = |last: u8| {
+            move |server: IpAddr| match server {
+                IpAddr::V4(_) => Some(IpAddr::from([10, 0, 0, last])),
+                IpAddr::V6(_) => Some(IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, last.into()])),
+            }
+        };
+        for last in [1, 2] {
+            let sent = identity_for(&configured(&member, node(1)), &member, "six", node(last));
+            assert_eq!((sent.ipv4, sent.ipv6), (Some([10, 0, 0, 1].into()), "2001:db8::1".parse().ok()));
+        }
+        let grown = identity_for(&configured(&standalone, node(1)), &member, "default", node(2));
+        assert_eq!(grown.ipv4, Some([10, 0, 0, 1].into()));
     }
 }

@@ -19,7 +19,7 @@ use crate::radius::builder::Builder;
 /// The attributes of a session's inbound tunnel are untagged (RFC 2868 §3).
 const NO_TAG: u8 = 0;
 
-/// The attributes that identify this NAS to a server. They are identical on all nodes of a cluster.
+/// The attributes that identify this NAS to a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NasIdentity {
     /// NAS-Identifier.
@@ -31,9 +31,8 @@ pub struct NasIdentity {
 }
 
 impl NasIdentity {
-    /// Reads the identity from the configuration. All nodes of a cluster must appear as one NAS. Without a
-    /// NAS address, a server would use each packet's source address, and would never close the former owner's
-    /// sessions after a failover.
+    /// Reads the identity from the configuration. A session's requests use the stored one instead; see
+    /// [`crate::accounting::stored_nas`].
     pub fn of(config: &Config) -> Self {
         let cluster = config.cluster.as_ref().map(|cluster| &cluster.id);
         let identifier = config.aaa.nas_identifier.as_ref().or(cluster);
