@@ -12,6 +12,6 @@ pub mod table;
 
 pub use action::{
     Action, AddressingAttribute, Direction, Family, MppeAttribute, QuotaAttribute, REPEATABLE_IN_COA,
-    RateOrFilterAttribute, SessionAttribute, UnsupportedRestriction,
+    RateOrFilterAttribute, SessionAttribute, TunnelAttribute, UnsupportedRestriction,
 };
 pub use name::AttributeName;

@@ -18,7 +18,7 @@ fn section(action: Action) -> &'static str {
         Action::Mppe(_) => "MPPE",
         Action::Network(_) | Action::Vrf => "Addresses, routes and DNS",
         Action::Service(_) => "Rate limits and filters",
-        Action::Tunnel { .. } => "Tunnel switching",
+        Action::Tunnel(_) => "Tunnel switching",
         Action::Unsupported(_) => "Rejected",
         Action::Ignore | Action::Harmless => "Reported",
     }

@@ -7,7 +7,7 @@
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_config::radius_attributes::dictionary::vendor::{CISCO, cisco};
 use holdfast_config::radius_attributes::table::{self, INTERFACE_CONFIG};
-use holdfast_config::radius_attributes::{Action, AttributeName, UnsupportedRestriction};
+use holdfast_config::radius_attributes::{Action, AttributeName, TunnelAttribute, UnsupportedRestriction};
 
 use super::attributes::Attribute;
 use super::packet::{ATTRIBUTE_HEADER, Packet};
@@ -74,12 +74,15 @@ impl<'a> ClassifiedAttribute<'a> {
             None if has(&RESTRICTION_KEYWORDS) => {
                 (Action::Unsupported(UnsupportedRestriction::Filter), UNKNOWN_RESTRICTION)
             }
-            None if has(&TUNNEL_KEYWORDS) => (Action::Tunnel { is_read: false }, UNKNOWN),
+            None if has(&["ip-addresses", "vpdn-group"]) => {
+                (Action::Tunnel(TunnelAttribute::ForeignName), UNKNOWN)
+            }
+            None if has(&TUNNEL_KEYWORDS) => (Action::Tunnel(TunnelAttribute::Unused), UNKNOWN),
             None => (Action::Ignore, UNKNOWN),
         };
         // An empty attribute sets nothing, but an empty tunnel attribute still shows that the user is meant
         // for another LNS.
-        let is_void = whole.value.is_empty() && !matches!(action, Action::Tunnel { .. });
+        let is_void = whole.value.is_empty() && !matches!(action, Action::Tunnel(_));
         let (action, effect) = if is_void { (Action::Ignore, "it has no value") } else { (action, effect) };
         Self { name, action, effect, whole, value: Attribute { value, ..whole }, sequence: None }
     }

@@ -262,7 +262,7 @@ fn format_value(item: &ClassifiedAttribute<'_>) -> String {
         Action::Service(RateOrFilterAttribute::FilterRules) => {
             Some(names::text(a.value).replace("\\x{00}", "; "))
         }
-        Action::Tunnel { .. } if !is_pair => Some(format_tagged(item)),
+        Action::Tunnel(_) if !is_pair => Some(format_tagged(item)),
         _ => None,
     };
     typed

@@ -119,9 +119,10 @@ pub fn read<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> ParsedR
 
 fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> ParsedReply<'a> {
     let finding = |item: ClassifiedAttribute<'a>| AttributeResult {
-        outcome: match request.context.settings.ignores(&item.name) {
-            true => Outcome::IgnoredOnPurpose,
-            false => Outcome::Applied,
+        outcome: match (item.action, request.context.settings) {
+            (Action::Tunnel(_), settings) if !settings.ignores_switching(&item.name) => Outcome::Applied,
+            (_, settings) if settings.ignores(&item.name) => Outcome::IgnoredOnPurpose,
+            _ => Outcome::Applied,
         },
         item: quota::if_available(item, request.context.stores_quotas),
     };
@@ -150,7 +151,7 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
         *outcome = match (item.action, as_service) {
             (_, Some(rejected @ Outcome::Rejected(_))) => rejected,
             (Action::Session(kind), _) => apply_session_attribute(&mut profile, &item.value, kind, request),
-            (Action::Tunnel { .. }, _) => Outcome::Applied,
+            (Action::Tunnel(_), _) => Outcome::Applied,
             (Action::Quota(kind), None) => volume.take(item, kind),
             // A quota also applies to a switched session, so it is not left to the next LNS.
             (Action::Unsupported(kind), None)

@@ -16,11 +16,8 @@ pub enum Action {
     Vrf,
     /// MPPE encryption for a session whose PPP this LNS runs.
     Mppe(MppeAttribute),
-    /// Requests tunnel switching. `is_read` is false for a tunnel attribute whose value Holdfast ignores.
-    Tunnel {
-        /// Whether the value has an effect.
-        is_read: bool,
-    },
+    /// Requests tunnel switching.
+    Tunnel(TunnelAttribute),
     /// A restriction that Holdfast cannot apply, so the login is rejected.
     Unsupported(UnsupportedRestriction),
     /// Has no effect, and is reported.
@@ -192,4 +189,15 @@ pub enum Family {
     V4,
     /// IPv6.
     V6,
+}
+
+/// What a tunnel attribute says about the next LNS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TunnelAttribute {
+    /// Its address, or how to dial it.
+    Read,
+    /// A name for it that only another vendor's router can resolve.
+    ForeignName,
+    /// Nothing that Holdfast uses.
+    Unused,
 }

@@ -13,7 +13,7 @@ use super::dictionary::vendor::{
 use super::dictionary::{self, attribute as a};
 use super::{
     Action, AddressingAttribute as N, MppeAttribute, QuotaAttribute as Q, RateOrFilterAttribute as S,
-    SessionAttribute, UnsupportedRestriction as U,
+    SessionAttribute, TunnelAttribute, UnsupportedRestriction as U,
 };
 
 /// A group of attributes with the same action.
@@ -233,14 +233,15 @@ pub static TABLE: &[AttributeGroup] = rows! {
         vsa(CISCO, 250, "Cisco-Account-Info"), vsa(CISCO, 251, "Cisco-Service-Info");
     Action::Service(S::Throttle), "rate limit in kbit/s for both directions; yes selects the policy named throttled": pair("throttle");
 
-    Action::Tunnel { is_read: true }, "switches the session to another LNS":
+    Action::Tunnel(TunnelAttribute::Read), "switches the session to another LNS":
         standard(a::TUNNEL_TYPE), standard(a::TUNNEL_MEDIUM_TYPE), standard(a::TUNNEL_SERVER_ENDPOINT), standard(a::TUNNEL_PASSWORD),
         standard(a::TUNNEL_ASSIGNMENT_ID), standard(a::TUNNEL_PREFERENCE), standard(a::TUNNEL_CLIENT_AUTH_ID), pair("vpdn:*");
-    Action::Tunnel { is_read: false }, "asks for tunnel switching, but the value is not used":
+    Action::Tunnel(TunnelAttribute::Unused), "asks for tunnel switching, but the value is not used":
         standard(a::TUNNEL_CLIENT_ENDPOINT), standard(a::TUNNEL_PRIVATE_GROUP_ID), standard(a::TUNNEL_SERVER_AUTH_ID),
-        vsa(ERX, 8, "ERX-Tunnel-Virtual-Router"), vsa(ERX, 9, "ERX-Tunnel-Password"), vsa(ERX, 64, "ERX-Tunnel-Group"),
-        vsa(ERX, 91, "ERX-Tunnel-Switch-Profile"), vsa(NOKIA, 46, "Alc-Tunnel-Group"), vsa(HUAWEI, 96, "Huawei-Tunnel-Group-Name"),
-        vsa(ASCEND, 127, "Ascend-Tunneling-Protocol"), vsa(ASCEND, 129, "Ascend-Primary-Home-Agent"),
+        vsa(ERX, 8, "ERX-Tunnel-Virtual-Router"), vsa(ERX, 9, "ERX-Tunnel-Password"), vsa(ASCEND, 127, "Ascend-Tunneling-Protocol");
+    Action::Tunnel(TunnelAttribute::ForeignName), "names an LNS in a way that Holdfast cannot read, so the reply needs an endpoint too":
+        vsa(ERX, 64, "ERX-Tunnel-Group"), vsa(ERX, 91, "ERX-Tunnel-Switch-Profile"), vsa(NOKIA, 46, "Alc-Tunnel-Group"),
+        vsa(HUAWEI, 96, "Huawei-Tunnel-Group-Name"), vsa(ASCEND, 129, "Ascend-Primary-Home-Agent"),
         vsa(REDBACK, 15, "Tunnel-Domain"), vsa(REDBACK, 29, "Tunnel-Group"),
         vsa(MPD, 18, "mpd-action");
 

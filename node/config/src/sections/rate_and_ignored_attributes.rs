@@ -41,6 +41,14 @@ impl AttributeSettings {
     pub fn ignores(&self, name: &AttributeName) -> bool {
         self.ignored.iter().any(|ignored| ignored.covers(name))
     }
+
+    /// Like [`Self::ignores`], for an attribute that asks for tunnel switching. The server may not have checked the
+    /// password of such a login, so an entry for a whole vendor or for all of Cisco's pairs does not count.
+    pub fn ignores_switching(&self, name: &AttributeName) -> bool {
+        self.ignored
+            .iter()
+            .any(|ignored| ignored.covers(name) && (ignored == name || !ignored.key().is_empty()))
+    }
 }
 
 /// Checks `ignore_attributes` of `aaa`, and adds the `[[rate_attribute]]` sections.

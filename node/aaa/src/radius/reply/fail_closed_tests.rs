@@ -428,7 +428,7 @@ fn default_policy_applies_if_the_reply_names_none() {
 
 #[test]
 fn login_with_tunnel_attributes_is_never_served_locally() {
-    for (known, _) in table::all().filter(|(_, row)| matches!(row.action, Action::Tunnel { .. })) {
+    for (known, _) in table::all().filter(|(_, row)| matches!(row.action, Action::Tunnel(_))) {
         let value: &[u8] = if known.key.is_empty() { &[0, 0, 0, 3] } else { b"vpdn:tunnel-id=a" };
         let login = login(FORWARD, &[(known.vendor.unwrap_or(0), known.kind, value)]);
         assert!(
@@ -447,6 +447,28 @@ fn login_with_tunnel_attributes_is_never_served_locally() {
     let on_purpose =
         login(&format!("{FORWARD}\nignore_attributes = [\"Tunnel-Server-Endpoint\"]"), &[endpoint]);
     assert!(on_purpose.accepted().next.is_empty());
+}
+
+#[test]
+fn reply_that_names_another_lns_without_an_endpoint_is_rejected_by_default() {
+    let group = (4874, 64, &b"\x01shops"[..]);
+    login("", &[group]).assert_rejected_for("ERX-Tunnel-Group");
+    login("", &[cisco_av_pair("vpdn:vpdn-group=shops")]).assert_rejected_for("Cisco-AVPair vpdn:vpdn-group");
+    login("", &[cisco_av_pair("ip-addresses=192.0.2.9")]).assert_rejected_for("Cisco-AVPair ip-addresses");
+    let vlan = [(0, 64, &[0, 0, 0, 13][..]), (0, 81, b"100")];
+    assert!(login("", &vlan).accepted().next.is_empty());
+    assert!(login("[aaa]\nignore_attributes = ['ERX-Tunnel-Group']", &[group]).accepted().next.is_empty());
+}
+
+#[test]
+fn broad_entry_of_ignore_attributes_does_not_hide_another_lns() {
+    let reply = [cisco_av_pair("vpdn:ip-addresses=192.0.2.9"), cisco_av_pair("ip:vrf-id=a")];
+    for broad in ["Cisco-AVPair", "26.9"] {
+        let ignore = format!("ignore_attributes = ['{broad}']");
+        login(&format!("[aaa]\n{ignore}"), &reply).assert_rejected_for("Cisco-AVPair vpdn:ip-addresses");
+        assert_eq!(login(&format!("{FORWARD}\n{ignore}"), &reply).accepted().next.len(), 1);
+    }
+    assert!(login("[aaa]\nignore_attributes = ['vpdn:*']", &reply[..1]).accepted().next.is_empty());
 }
 
 #[test]

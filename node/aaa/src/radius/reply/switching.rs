@@ -4,7 +4,7 @@
 //! reply that names only other LNSs is switched or rejected, and never served locally (RFC 2868 §3.1). One that names
 //! this LNS is meant for the carrier's LAC.
 
-use holdfast_config::radius_attributes::Action;
+use holdfast_config::radius_attributes::{Action, TunnelAttribute};
 use holdfast_lns::subscriber_profile::NextLns;
 
 use super::AccessRequestInfo;
@@ -21,7 +21,7 @@ const NOT_READ: &str = "tunnel switching does not use this attribute";
 /// Returns the next LNSs to try, if any, and sets the outcome of all tunnel attributes.
 pub(super) fn read(findings: &mut [AttributeResult<'_>], request: &AccessRequestInfo<'_>) -> Vec<NextLns> {
     let is_about_tunnels = |finding: &&mut AttributeResult<'_>| {
-        matches!(finding.item.action, Action::Tunnel { .. }) && finding.outcome == Outcome::Applied
+        matches!(finding.item.action, Action::Tunnel(_)) && finding.outcome == Outcome::Applied
     };
     let mut findings: Vec<_> = findings.iter_mut().filter(is_about_tunnels).collect();
     if findings.is_empty() {
@@ -32,7 +32,11 @@ pub(super) fn read(findings: &mut [AttributeResult<'_>], request: &AccessRequest
     let is_local = endpoints.iter().any(|endpoint| request.this_lns.has(endpoint));
     if is_local || !request.passes_on {
         let why = if is_local { THIS_LNS } else { SWITCHING_DISABLED };
-        match last_endpoints.filter(|_| !is_local) {
+        let names_lns = |finding: &&mut AttributeResult<'_>| {
+            finding.item.action == Action::Tunnel(TunnelAttribute::ForeignName)
+                || finding.item.name.key() == "vpdn:vpdn-group"
+        };
+        match last_endpoints.or_else(|| findings.iter().position(names_lns)).filter(|_| !is_local) {
             Some(index) => findings[index].outcome = Outcome::Rejected(OTHER_LNS),
             None => findings.iter_mut().for_each(|finding| finding.outcome = Outcome::Ignored(why)),
         }
@@ -46,7 +50,7 @@ pub(super) fn read(findings: &mut [AttributeResult<'_>], request: &AccessRequest
     }
     for finding in findings.iter_mut().filter(|finding| finding.outcome == Outcome::Applied) {
         let key = finding.item.name.key().strip_prefix("vpdn:");
-        let is_read = finding.item.action == Action::Tunnel { is_read: true }
+        let is_read = finding.item.action == Action::Tunnel(TunnelAttribute::Read)
             && key.is_none_or(|key| VPDN_KEYS.contains(&key));
         finding.outcome = match (next.is_empty(), wrong.is_empty()) {
             (true, true) => Outcome::Rejected(NO_LNS),
