@@ -1,6 +1,7 @@
 //! Applies the configuration to a tunnel or a login at run time.
 
 mod aggregate_selection;
+mod foreign_groups;
 mod forward_selection;
 mod ipsec_requirements;
 mod lac_selection;

@@ -191,6 +191,31 @@ fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
 }
 
 #[test]
+fn a_resellers_server_reaches_only_its_own_sessions() {
+    let cluster = TestCluster::new();
+    let (server, own) = (MockRadius::start(&cluster.address(4)), cluster.address(0));
+    let sections = format!(
+        "{}[[radius]]\ngroup = 'shop'\naddress = '{own}'\nsecret = 's'\n[[realm]]\nname = 'shop'\nradius = ['shop']\n\
+         [[coa_client]]\naddress = '{own}'\nsecret = '{SECRET}'\n",
+        crate::accounting::radius_section(&server)
+    );
+    cluster.configure(1, &[1], POOL, &sections);
+    let _daemon = cluster.start(1);
+    let (mut line, mut client) = (PingingLac::dial(&cluster, 1, false), CoaClient::new(&cluster));
+    crate::accounting::wait_for_records(&cluster, &mut line, &server, START, 1);
+    let end = |b: &mut Builder| _ = b.text(attribute::USER_NAME, USER);
+    let refused = client.ask(&cluster, &mut line, 1, Code::DISCONNECT_REQUEST, end);
+    assert_eq!(refused, (Code::DISCONNECT_NAK, Some(503)));
+
+    // The user's names now belong to the reseller's realm.
+    cluster.edit(1, |file| format!("{file}[login]\ndefault_realm = 'shop'\n"));
+    assert_eq!(
+        client.ask(&cluster, &mut line, 1, Code::DISCONNECT_REQUEST, end),
+        (Code::DISCONNECT_ACK, None)
+    );
+}
+
+#[test]
 fn node_that_has_missed_the_login_still_finds_the_session() {
     let cluster = TestCluster::new();
     let (_server, daemons) = start(&cluster);

@@ -203,8 +203,32 @@ fn a_reseller_cannot_use_an_unknown_policy_or_a_second_realm_unnoticed() {
         Policies::of(&config).complete_login(&mut profile).expect("a fallback");
         assert_eq!(authorize(&config, b"ada", &mut profile).ok().map(AddressSpace::name), expected);
     }
-    let warnings = with_groups(&[ONLY_MAIN, &reseller, &realm("second", &["own"], "")]).warnings().concat();
-    assert!(warnings.contains("any VRF for the realm \"second\""), "{warnings}");
+}
+
+#[test]
+fn by_default_a_resellers_server_selects_only_the_vrf_of_its_realm() {
+    let realms = [
+        realm("firm", &["own"], "vrf = 'red'"),
+        realm("shop", &["own"], ""),
+        realm("both", &["own"], "allowed_vrfs = ['red', 'blue']"),
+    ];
+    let config = with_groups(&["radius = ['spare']\n", &realms.concat()]);
+    for (user, group, named, is_accepted) in [
+        ("ada@firm", "own", "red", true),
+        ("ada@firm", "own", "blue", false),
+        ("ada@shop", "own", "default", true),
+        ("ada@shop", "own", "red", false),
+        ("ada@both", "own", "blue", true),
+        ("ada", "spare", "red", false),
+        ("ada", "main", "red", true),
+        ("ada", "", "red", true),
+    ] {
+        let mut profile = SubscriberProfile::default();
+        profile.identity.server_group = group.to_owned();
+        profile.vrf.named.push(named.to_owned());
+        let result = authorize(&config, user.as_bytes(), &mut profile).map(AddressSpace::name);
+        assert_eq!(result.ok(), is_accepted.then_some(named), "{user} at {group}");
+    }
 }
 
 #[test]

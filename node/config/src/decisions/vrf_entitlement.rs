@@ -24,6 +24,11 @@ pub enum NotEntitled {
          radius, [[lac]] radius or another [[realm]] radius selects it; use separate groups, or extend allowed_vrfs"
     )]
     LimitedGroup { realm: String, group: String },
+    #[error(
+        "the RADIUS group {group:?} is not in [aaa] radius and may be a reseller's, so it may not select the VRF \
+         {vrf:?}; list that VRF in allowed_vrfs of the subscriber's [[realm]], or the group in [aaa] radius"
+    )]
+    ForeignGroup { vrf: String, group: String },
 }
 
 /// A RADIUS server group, with the settings that send logins to it.
@@ -51,13 +56,22 @@ impl<'c> ServerGroup<'c> {
         let vrf = settings.granted.as_ref().map_or(DEFAULT_VRF, |vrf| &vrf.name);
         let is_ordinary = vrf == settings.of_default_policy.as_deref().unwrap_or(DEFAULT_VRF);
         let is_named = !settings.named.is_empty();
-        if typed.is_none_or(|realm| realm.allowed_vrfs.is_none())
-            && let limits @ [realm, ..] = &self.limiting_realms()[..]
-            && !limits.iter().any(|realm| realm.allows_vrf(vrf))
-            // A server can reach the VRF of `unknown_policy` with any made-up name.
-            && !(is_ordinary && (vrf == DEFAULT_VRF || Some(vrf) == self.vrf_of_default_policy()))
-        {
-            return Err(self.limited(realm));
+        // A server can reach the VRF of `unknown_policy` with any made-up name.
+        let is_open_to_all = is_ordinary && (vrf == DEFAULT_VRF || Some(vrf) == self.vrf_of_default_policy());
+        if !is_open_to_all && typed.is_none_or(|realm| realm.allowed_vrfs.is_none()) {
+            let is_own = vrf == DEFAULT_VRF || typed.is_some_and(|realm| realm.vrf.as_deref() == Some(vrf));
+            match &self.limiting_realms()[..] {
+                [] if !is_own && self.config.is_foreign_group(self.name) => {
+                    return Err(NotEntitled::ForeignGroup {
+                        vrf: vrf.to_owned(),
+                        group: self.name.to_owned(),
+                    });
+                }
+                limits @ [realm, ..] if !limits.iter().any(|realm| realm.allows_vrf(vrf)) => {
+                    return Err(self.limited(realm));
+                }
+                _ => {}
+            }
         }
         let entered = typed.filter(|realm| !is_named && !is_ordinary && self.cannot_verify(realm));
         let left = self.substituted_realm().filter(|realm| {
@@ -165,8 +179,11 @@ impl<'c> ServerGroup<'c> {
 
     /// Warns about a realm's group that may as well be the operator's own, so that its logins cannot be rejected.
     fn unchecked_use(self) -> Option<String> {
-        let is_limited =
-            |realm: &&RealmConfig| self.is_first_in(&realm.radius) && realm.allowed_vrfs.is_some();
+        // The operator's own realms have only the default VRF in their list, to get unverified sessions.
+        let is_limited = |realm: &&RealmConfig| {
+            self.is_first_in(&realm.radius)
+                && realm.allowed_vrfs.as_ref().is_some_and(|it| *it != [DEFAULT_VRF])
+        };
         let realm = self.realms().find(is_limited).filter(|_| self.is_main())?;
         (self.is_in(&self.config.aaa.radius) && self.gets_other_names()).then(|| {
             format!(
@@ -176,20 +193,6 @@ impl<'c> ServerGroup<'c> {
                 self.name, realm.name
             )
         })
-    }
-
-    /// Warns about a group that only some of its realms limit. It may belong to a reseller or to the operator.
-    fn partly_limited(self) -> Option<String> {
-        let owner = |is_limited| {
-            self.realms()
-                .find(|realm| self.is_first_in(&realm.radius) && realm.allowed_vrfs.is_some() == is_limited)
-        };
-        let (limited, open) = owner(true).zip(owner(false)).filter(|_| !self.is_main())?;
-        Some(format!(
-            "[[realm]] allowed_vrfs limits the RADIUS group {:?} for the realm {:?}, but the group can select any VRF \
-             for the realm {:?}; set allowed_vrfs there too",
-            self.name, limited.name, open.name
-        ))
     }
 }
 
@@ -211,7 +214,6 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
             );
         }
         warnings.extend(group.unchecked_use());
-        warnings.extend(group.partly_limited());
     }
     warnings
 }

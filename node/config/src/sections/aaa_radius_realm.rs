@@ -45,9 +45,10 @@ section! {
             .optional("the cluster ID, or the name of a standalone node").public(),
         /// The NAS-IP-Address in RADIUS requests. It must be the same on all members.
         nas_ip_address: Option<Ipv4Addr> = value().example("192.0.2.1")
-            .optional("in a cluster, the first IPv4 address of `[anycast]`").public(),
+            .optional("in a cluster, the first IPv4 address of `[anycast]`, or the [first owner's](radius.md#clusters)").public(),
         /// The NAS-IPv6-Address in RADIUS requests. It must be the same on all members.
-        nas_ipv6_address: Option<Ipv6Addr> = value().example("2001:db8::1").optional("none").public(),
+        nas_ipv6_address: Option<Ipv6Addr> = value().example("2001:db8::1")
+            .optional("in a cluster, the [first owner's](radius.md#clusters)").public(),
         /// Total timeout for authenticating one login, across all RADIUS servers and retransmissions.
         patience: Duration = duration(2 * SECOND..=50 * SECOND).default("20s").public(),
         /// What happens when RADIUS names a policy or filter that is not in the configuration. `refuse`: the
@@ -183,9 +184,9 @@ section! {
         radius: Vec<String> = list().example("default").default("").public(),
         /// The [VRF](vrfs.md) of this realm's users, unless RADIUS, a `[[user]]` or their own policy names one.
         vrf: Option<String> = value().example("red").optional("none").since(15).public(),
-        /// The only VRFs that this realm's users can get. Set it if the realm's RADIUS server belongs to a reseller.
-        /// The default VRF is allowed only if the list has `"default"`.
-        allowed_vrfs: Option<Vec<String>> = list().example("red, default").optional("all").since(15).public(),
+        /// The only VRFs that this realm's users can get. The default VRF is allowed only if the list has `"default"`.
+        /// Without the list, a [reseller's server](radius.md#resellers-servers) can select only `vrf`.
+        allowed_vrfs: Option<Vec<String>> = list().example("red, default").optional("all, for your own servers").since(15).public(),
     }
 }
 

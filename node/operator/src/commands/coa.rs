@@ -17,6 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_aaa::accounting::server_group;
 use holdfast_aaa::coa::acl_merge::ReplacedFilterScopes;
 use holdfast_aaa::coa::{
     CoaAction, CoaDropReason, ErrorCause, NakReason, Request, Server, SessionSelector, change, server,
@@ -219,7 +220,8 @@ impl CoaListener {
         };
         let (listener, answers) = (self.clone(), answers.clone());
         actix::spawn(async move {
-            let outcome = TASK.catch_async(execute_request(&listener.shared, &mut request, to)).await;
+            let outcome =
+                TASK.catch_async(execute_request(&listener.shared, &mut request, (from.ip(), to))).await;
             let outcome = outcome.unwrap_or_else(|| {
                 Err(NakReason::new(ErrorCause::ResourcesUnavailable, "internal error").into())
             });
@@ -319,7 +321,7 @@ fn report_attribute_findings(shared: &NodeHandles, request: &Request, findings: 
 async fn execute_request(
     shared: &Arc<NodeHandles>,
     request: &mut Request,
-    addressed: IpAddr,
+    (client, addressed): (IpAddr, IpAddr),
 ) -> Result<(), RequestError> {
     let until = Instant::now() + REQUEST_TIMEOUT;
     let (change, line, vrfs) = parse_requested_change(shared, request)?;
@@ -335,7 +337,7 @@ async fn execute_request(
         return Err(RequestError::Unknown("this node has not caught up with the session table"));
     }
     let (is_exact, has_network) = (wanted.is_exact(), wanted.has_network());
-    let mut found = find_sessions(shared, wanted, vrfs.clone(), request.is_disconnect()).await;
+    let mut found = find_sessions(shared, client, wanted, vrfs.clone(), request.is_disconnect()).await;
     vrfs.check(shared.directory.vrfs(), &found, has_network)?;
     if !is_exact {
         drop_later_sessions(shared, request, &mut found, until).await?;
@@ -400,6 +402,7 @@ fn age(shared: &NodeHandles, row: &SessionRow) -> Duration {
 /// Disconnect-Request (`end`).
 async fn find_sessions(
     shared: &Arc<NodeHandles>,
+    client: IpAddr,
     wanted: SessionSelector,
     vrfs: RequestedVrfs,
     end: bool,
@@ -408,7 +411,16 @@ async fn find_sessions(
     // What is meant for a user must not reach a line that only claims the name, nor fail because of such lines.
     let may_be_unverified = end && (wanted.is_exact() || wanted.has_network());
     let spellings = wanted.realm_variants(shared.engine.subscribers.users.load().same_user());
+    let config = shared.config.load_full();
     let search = move || {
+        let foreign = config.groups_of_foreign_client(client);
+        let is_clients = |row: &SessionRow| {
+            // A realm's backup group may have accepted the login.
+            let realm = config.realm_of(row.user().unwrap_or_default());
+            let of_realm = realm.into_iter().flat_map(|realm| &realm.radius).map(String::as_str);
+            let mut groups = of_realm.chain(server_group(row));
+            foreign.as_ref().is_none_or(|own| groups.any(|group| own.iter().any(|it| it == group)))
+        };
         let candidates = spellings.iter().flat_map(|wanted| match (wanted.ids(), wanted.address()) {
             (Some(ids), _) => vec![ids],
             (None, Some(address)) => {
@@ -420,7 +432,9 @@ async fn find_sessions(
         let candidates = candidates.filter(|ids| may_be_unverified || !directory.unverified().contains(*ids));
         let found = candidates.filter_map(|ids| {
             let row = directory.session(ids.0, ids.1)?.row;
-            let fits = (end || row.is_open()) && spellings.iter().any(|wanted| wanted.fits(ids.0, &row));
+            let fits = (end || row.is_open())
+                && is_clients(&row)
+                && spellings.iter().any(|wanted| wanted.fits(ids.0, &row));
             (fits && vrfs.fit(&directory.vrfs().name(ids)) && seen.insert(ids)).then_some((ids, row))
         });
         found.take(SESSIONS_MAX + 1).collect()
