@@ -23,8 +23,35 @@ impl Config {
             // With `strip_realm`, the account is in the default realm.
             () if is_private(name) || is_private(&self.login.radius_name(name)) => "its realm is in a VRF",
             () if self.selects_vrf(self.aaa.default_policy.as_deref()) => "[aaa] default_policy has a VRF",
+            () if self.radius_may_select_vrf(lac, name) => {
+                "RADIUS may select a VRF for it; if it never does, give its [[realm]] allowed_vrfs = [\"default\"]"
+            }
             () => return None,
         })
+    }
+
+    /// An unverified session would put such a line on the Internet.
+    fn radius_may_select_vrf(&self, lac: &LacConfig, name: &[u8]) -> bool {
+        let realm = self.realm_of(name);
+        !self.radius_groups(&lac.name, name).is_empty()
+            && self.vrfs.iter().any(|vrf| realm.is_none_or(|realm| realm.allows_vrf(&vrf.name)))
+    }
+
+    /// How many rejected logins may have a session. CPEs with wrong passwords are always online, so they get at most
+    /// half of what an outage needs.
+    pub fn max_rejected(&self) -> usize {
+        let with_outages =
+            self.lacs.iter().map(|lac| &lac.unverified).filter(|it| it.outage_policy.is_some());
+        let room = with_outages.map(|it| {
+            let prefixes = it
+                .pool
+                .iter()
+                .filter_map(|name| self.default_space().pool(name))
+                .flat_map(|pool| &pool.prefixes);
+            let addresses = prefixes.map(|net| 1 << (32 - net.prefix_len())).reduce(usize::saturating_add);
+            addresses.unwrap_or(usize::MAX).min(self.login.max_unverified) / 2
+        });
+        room.fold(self.login.max_rejected, usize::min)
     }
 
     /// Whether the policy of this name puts its sessions into a VRF.

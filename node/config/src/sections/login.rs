@@ -55,7 +55,8 @@ section! {
         netmask_routes: Option<NetmaskRoutes> = value().optional("`\"narrow\"`").since(13),
         /// Maximum number of [unverified sessions](radius.md#unverified-sessions) in the cluster.
         max_unverified: usize = number(1..=10_000_000).default(100_000).since(17).public(),
-        /// How many of the unverified sessions can come from rejected logins. The rest is kept for an outage.
+        /// How many of the unverified sessions can come from rejected logins. With an `outage_policy`, they get at most half of
+        /// `max_unverified` and of its `unverified_pool`.
         max_rejected: usize = number(1..=10_000_000).default(10_000).since(17).public(),
     }
 }

@@ -6,7 +6,7 @@ use holdfast_ppp::mppe::Mode;
 
 use crate::keys::{list, name, section};
 use crate::load::read::{Reader, Section};
-use crate::{AuthMethod, Config, DEFAULT_VRF, LacConfig, LoginConfig, RadiusConfig};
+use crate::{AuthMethod, Config, DEFAULT_VRF, LacConfig, RadiusConfig};
 
 /// Each login is compared with all of `unverified_realms`.
 const REALMS_MAX: usize = 1_024;
@@ -143,48 +143,23 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
         });
         let of_method = (lac.auth.as_ref().unwrap_or(&config.ppp.auth).first()
             == Some(&AuthMethod::MsChapV2))
-        .then(|| "logins with MS-CHAPv2 get no unverified session; list \"chap\" first in auth".to_owned());
-        let found = of_realms.chain(of_method).chain(capacity_warning(config, lac));
+        .then(|| {
+            "logins with MS-CHAPv2 get no unverified session; list \"chap-md5\" first in auth".to_owned()
+        });
+        let found = of_realms.chain(of_method);
         all.extend(found.map(|text| format!("[[lac]] {:?}: {text}", lac.name)));
     }
     all
 }
 
-/// CPEs with wrong passwords are always online, and must leave room for the sessions of an outage.
-fn capacity_warning(config: &Config, lac: &LacConfig) -> Option<String> {
-    let UnverifiedConfig { outage_policy, reject_policy, pool, .. } = &lac.unverified;
-    let pool = config
-        .default_space()
-        .pool(outage_policy.as_ref().and(reject_policy.as_ref()).and(pool.as_ref())?)?;
-    let addresses: usize = pool.prefixes.iter().map(|net| 1 << (32 - net.prefix_len())).sum();
-    let LoginConfig { max_rejected, max_unverified, .. } = config.login;
-    let (full, remedy) = match () {
-        () if max_rejected >= max_unverified => ("[login] max_unverified", "raise max_unverified"),
-        () if (1..=max_rejected).contains(&addresses) => ("the unverified_pool", "enlarge the pool"),
-        () => return None,
-    };
-    Some(format!(
-        "up to {max_rejected} rejected logins can use up {full}, and an outage would then leave the other lines \
-         offline; {remedy}, or lower [login] max_rejected"
-    ))
-}
-
-fn realm_warning(config: &Config, lac: &LacConfig, name: &[u8]) -> Option<&'static str> {
-    let realm = config.realm_of(name);
-    Some(match () {
-        () if config.unverified_obstacle(lac, name).is_some() => {
-            "its logins get no unverified session, because they are switched, in a VRF or in the default realm"
-        }
-        () if config.radius_groups(&lac.name, name).is_empty() => return None,
-        () if config.vrfs.iter().any(|vrf| realm.is_none_or(|realm| realm.allows_vrf(&vrf.name))) => {
-            "RADIUS may select a VRF for it, and an unverified session would put such a line on the Internet; remove \
-             the realm, or give its [[realm]] allowed_vrfs = [\"default\"]"
-        }
-        () if config.aaa.forward => {
-            "RADIUS may select another LNS for it ([aaa] forward), and an unverified session would put such a line on \
-             the Internet; list only realms that are never switched"
-        }
-        () => return None,
+fn realm_warning(config: &Config, lac: &LacConfig, name: &[u8]) -> Option<String> {
+    if let Some(obstacle) = config.unverified_obstacle(lac, name) {
+        return Some(format!("such a login gets no unverified session, because {obstacle}"));
+    }
+    (config.aaa.forward && !config.radius_groups(&lac.name, name).is_empty()).then(|| {
+        "RADIUS may select another LNS for it ([aaa] forward), and an unverified session would put such a line on \
+         the Internet; list only realms that are never switched"
+            .to_owned()
     })
 }
 

@@ -309,7 +309,7 @@ impl ControlPlaneState {
             (Limit::Tunnels, l2tp.max_tunnels),
             (Limit::Sessions, config.max_sessions()),
             (Limit::UnverifiedSessions, config.login.max_unverified),
-            (Limit::RejectedSessions, config.login.max_rejected),
+            (Limit::RejectedSessions, config.max_rejected()),
             (Limit::OutsideNetworks, NON_POOL_NETWORKS_MAX),
             (Limit::LinesPerAddress, holdfast_cluster::limits::LINES_PER_ADDRESS_MAX),
             (Limit::TableEntries, SESSIONS_MAX),

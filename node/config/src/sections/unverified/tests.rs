@@ -74,22 +74,32 @@ fn private_and_switched_realms_are_excluded_or_get_a_warning() {
                     [[realm]]\nname = \"home\"\nradius = [\"default\"]\nvrf = \"red\"";
     for (more, is_admitted, warning) in [
         ("", true, ""),
-        (VRF, true, "may select a VRF"),
+        (VRF, false, "may select a VRF"),
         (&format!("{VRF}{REALM}allowed_vrfs = [\"default\"]"), true, ""),
         ("[aaa]\nforward = true", true, "may select another LNS"),
         (r#"auth = ["ms-chap-v2"]"#, true, "MS-CHAPv2"),
-        (&format!("{VRF}{REALM}vrf = \"red\""), false, "get no unverified session"),
-        (&format!("{VRF}{REALM}allowed_vrfs = [\"red\"]"), false, "get no unverified session"),
-        (&format!("{VRF}{policy}"), false, "get no unverified session"),
-        (forward, false, "get no unverified session"),
-        (&format!("{VRF}{stripped}"), false, "get no unverified session"),
-        ("[login]\nmax_unverified = 10000", true, "can use up [login] max_unverified"),
-        ("[login]\nmax_rejected = 65536", true, "can use up the unverified_pool"),
+        (&format!("{VRF}{REALM}vrf = \"red\""), false, "gets no unverified session"),
+        (&format!("{VRF}{REALM}allowed_vrfs = [\"red\"]"), false, "gets no unverified session"),
+        (&format!("{VRF}{policy}"), false, "gets no unverified session"),
+        (forward, false, "gets no unverified session"),
+        (&format!("{VRF}{stripped}"), false, "gets no unverified session"),
     ] {
         let config = parse(&format!("{FILE}{more}")).expect(more);
         assert_eq!(config.has_outage_policy("carrier", b"ada@ISP.example"), is_admitted, "{more}");
         let found = super::warnings(&config).concat();
         assert!(found.contains(warning) && found.is_empty() == warning.is_empty(), "{more}: {found}");
+    }
+}
+
+#[test]
+fn rejected_logins_leave_half_of_the_room_for_an_outage() {
+    for (file, expected) in [
+        (FILE.to_owned(), 10_000),
+        (FILE.replace("100.65.0.0/16", "100.65.0.0/20"), 2_048),
+        (format!("{FILE}[login]\nmax_unverified = 10000"), 5_000),
+        (FILE.replace("100.65.0.0/16", "100.65.0.0/20").replace("outage_policy = \"basic\"", ""), 10_000),
+    ] {
+        assert_eq!(parse(&file).expect("valid").max_rejected(), expected);
     }
 }
 

@@ -175,7 +175,7 @@ impl SessionEngine {
         };
         // An earlier login of this call may have reserved its user's address without coming online.
         authorization::release(shared, self.tunnel, self.id);
-        if let Err(limit) = shared.directory.unverified().reserve(self.ids(), &mark, &config.login) {
+        if let Err(limit) = shared.directory.unverified().reserve(self.ids(), &mark, &config) {
             shared.metrics.hit(limit);
             return Err(without_session(denial, format!("[login] {} is reached", limit.name()).as_bytes()));
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_cluster::records::Unverified;
-use holdfast_config::LoginConfig;
+use holdfast_config::Config;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_telemetry::metrics::Limit;
 use parking_lot::Mutex;
@@ -21,14 +21,16 @@ struct Sets {
 
 impl UnverifiedIndex {
     /// Counts a call towards the limits until it is stored or released. Fails with the limit that is reached.
-    pub fn reserve(&self, ids: SessionIds, mark: &Unverified, limits: &LoginConfig) -> Result<(), Limit> {
+    pub fn reserve(&self, ids: SessionIds, mark: &Unverified, config: &Config) -> Result<(), Limit> {
         let mut sets = self.0.lock();
         let others = sets.rejected.len() + sets.reserved.len();
         match () {
-            () if sets.outage.len() + others >= limits.max_unverified => {
+            () if sets.outage.len() + others >= config.login.max_unverified => {
                 return Err(Limit::UnverifiedSessions);
             }
-            () if !mark.is_outage() && others >= limits.max_rejected => return Err(Limit::RejectedSessions),
+            () if !mark.is_outage() && others >= config.max_rejected() => {
+                return Err(Limit::RejectedSessions);
+            }
             () => sets.reserved.insert(ids),
         };
         Ok(())
