@@ -135,6 +135,20 @@ fn tunnel_follows_a_renamed_lac_and_takes_no_calls_without_one() {
 }
 
 #[test]
+fn tunnel_takes_no_calls_while_its_lac_matches_no_section() {
+    let mut node = OneNode::start(|_| String::new());
+    node.dial().unwrap();
+    node.edit("host_name = \"*\"", "host_name = 'third'");
+    node.edit("host_name = 'lac-*'", "host_name = 'other'");
+    node.expect("reload", true, "new calls are refused, and online sessions stay");
+    assert_eq!(node.dial(), None);
+    node.edit("'other'", "'lac-*'");
+    node.expect("reload", true, "applied");
+    node.dial().unwrap();
+    assert_eq!(node.cluster.node(1).sessions().unwrap().len(), 2);
+}
+
+#[test]
 fn check_and_reload_agree() {
     let mut node = OneNode::start(|_| String::new());
     node.dial().unwrap();

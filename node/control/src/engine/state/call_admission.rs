@@ -1,5 +1,6 @@
 //! Decides whether new calls are refused, because of a session limit, the LAC's profile or the node's state.
 
+use holdfast_cluster::Initiator;
 use holdfast_lns::tunnel::CallRefusal;
 use holdfast_protocol::TunnelId;
 
@@ -9,13 +10,16 @@ impl ControlPlaneState {
     /// Why a tunnel of `profile` must refuse new calls now, if it must.
     pub fn calls_refused(&self, tunnel: TunnelId, profile: &str) -> Option<CallRefusal> {
         let config = self.config.load();
-        // A tunnel keeps the profile that it was opened with. A reload may since have added an earlier `[[lac]]`
-        // section that disallows this LAC.
-        let lacs = self.directory.read_tunnel(tunnel, |entry| {
-            (entry.lacks_profile(&config), entry.lac(&config), config.lac(&entry.host_name, entry.peer.ip()))
-        });
-        let (lacks_profile, lac, matching) = lacs.unwrap_or_default();
-        if matching.into_iter().chain(lac).any(|lac| !lac.allowed) || lacks_profile {
+        // A tunnel keeps the profile that it was opened with, but takes calls only while its LAC could open a new one.
+        let (is_refused, lac) = self
+            .directory
+            .read_tunnel(tunnel, |entry| {
+                let (own, matching) = (entry.lac(&config), config.lac(&entry.host_name, entry.peer.ip()));
+                let is_allowed = [own, matching].iter().all(|lac| lac.is_some_and(|lac| lac.allowed));
+                (entry.initiator == Initiator::Peer && !is_allowed, own)
+            })
+            .unwrap_or_default();
+        if is_refused {
             return Some(CallRefusal::NotAllowed);
         }
         let profile = lac.map_or(profile, |lac| &lac.name);

@@ -7,6 +7,7 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{Config, MemberConfig};
 use holdfast_control::actors::context::NodeHandles;
+use holdfast_io::netlink::Netlink;
 use holdfast_telemetry::logging::EscapedText;
 
 pub(super) fn find(shared: &NodeHandles, config: &Config) -> Vec<String> {
@@ -22,6 +23,9 @@ pub(super) fn find(shared: &NodeHandles, config: &Config) -> Vec<String> {
     errors.extend(
         [of_members, filter_in_use(shared, config), vrf_in_use(shared, config)].into_iter().flatten(),
     );
+    errors.extend(config.peers_cut_off(&shared.config.load(), |peer| {
+        Some(Netlink::open().ok()?.find_route(None, peer).ok()??.prefix)
+    }));
     errors
 }
 

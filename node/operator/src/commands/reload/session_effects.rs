@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use holdfast_aaa::accounting::stored_nas;
 use holdfast_aaa::filter_names::FilterScope;
 use holdfast_cluster::records::{SessionRow, Unverified};
 use holdfast_config::{AggregateTerms, Config, FilterConfig, PolicyConfig, UserConfig};
@@ -196,8 +197,7 @@ impl Comparison<'_> {
         let Some(group) = row.ppp.as_ref().and_then(|ppp| Some(&ppp.identity.as_ref()?.server_group)) else {
             return;
         };
-        let has_server =
-            |config: &Config| config.radius.iter().any(|it| it.group == *group && it.acct_port != 0);
+        let has_server = |config| stored_nas::accounting_server(config, group).is_some();
         if has_server(self.old) && !has_server(self.new) {
             self.note(
                 format_args!("radius group {group}"),

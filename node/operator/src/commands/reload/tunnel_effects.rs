@@ -147,7 +147,7 @@ fn of_inbound(tunnel: &TunnelIndexEntry, old: &Config, new: &Config, predates_se
                     .then(|| format!("[[lac]] \"{}\" applies instead", after.name))
                     .map(Effect),
                 lost_secret(tunnel, secrets(before), secrets(after), may_use_previous),
-                admission(after, new.lac(&tunnel.host_name, tunnel.peer.ip()), &disconnect).map(Effect),
+                admission(after, new.lac(&tunnel.host_name, tunnel.peer.ip())).map(Effect),
             ];
             let is_plain = effects.iter().all(Option::is_none) && before != after;
             effects
@@ -170,15 +170,12 @@ fn may_inherit(tunnel: &TunnelIndexEntry, before: Option<&LacConfig>, after: &La
 }
 
 /// `matching` is the section that a new tunnel of the LAC would get.
-fn admission(own: &LacConfig, matching: Option<&LacConfig>, disconnect: &str) -> Option<String> {
-    Some(match matching {
-        _ if !own.allowed || matching.is_some_and(|lac| !lac.allowed) => {
-            "new calls are refused, and online sessions stay".to_owned()
+fn admission(own: &LacConfig, matching: Option<&LacConfig>) -> Option<String> {
+    match matching.filter(|lac| lac.allowed && own.allowed) {
+        None => Some("new calls are refused, and online sessions stay".to_owned()),
+        Some(lac) if lac.name == own.name => None,
+        Some(lac) => {
+            Some(format!("this section still applies, and [[lac]] \"{}\" only to new tunnels", lac.name))
         }
-        Some(lac) if lac.name == own.name => return None,
-        Some(lac) => format!("this section still applies, and [[lac]] \"{}\" only to new tunnels", lac.name),
-        None => format!(
-            "calls are still accepted, although no section matches the LAC; to end that, {disconnect}"
-        ),
-    })
+    }
 }
