@@ -82,6 +82,8 @@ struct PrefixPool {
     free: FreePrefixes,
     /// Number of allocations that failed because the pool was exhausted.
     exhausted: u64,
+    /// The prefixes of earlier configurations, including those that a reload has removed.
+    former: Vec<Ipv6Net>,
 }
 
 #[derive(Debug)]
@@ -163,9 +165,7 @@ impl PrefixAllocator {
         self.fixed = users.iter().flat_map(fixed).collect();
         self.users = UserNameMatcher::new(users);
         let old = std::mem::take(&mut self.pools);
-        let exhausted =
-            old.iter().map(|prefix_pool| ((&prefix_pool.pool, prefix_pool.kind), prefix_pool.exhausted));
-        let exhausted: HashMap<_, _> = exhausted.collect();
+        let old: HashMap<_, _> = old.iter().map(|it| ((&it.pool, it.kind), it)).collect();
         for pool in pools {
             for (kind, prefixes, length) in [
                 (PrefixKind::Link, &pool.ipv6.link, LINK_LENGTH),
@@ -179,13 +179,16 @@ impl PrefixAllocator {
                 self.fixed.extend(
                     named.map(|address| (Ipv6Net::new_assert(*address, length).trunc(), String::new())),
                 );
+                let earlier = old.get(&(&pool.name, kind));
+                let former = earlier.into_iter().flat_map(|it| [&it.former, &it.prefixes]).flatten();
                 self.pools.push(PrefixPool {
                     pool: pool.name.clone(),
                     kind,
                     prefixes: prefixes.clone(),
                     length,
                     free: self.build_free_list(prefixes, length),
-                    exhausted: exhausted.get(&(&pool.name, kind)).copied().unwrap_or(0),
+                    exhausted: earlier.map_or(0, |it| it.exhausted),
+                    former: Ipv6Net::aggregate(&former.copied().collect()),
                 });
             }
         }
@@ -383,6 +386,11 @@ impl PrefixAllocator {
                     .filter(hold_down)
                     .count() as u64,
                 exhausted: pool.exhausted,
+                leaving: entries_in_pools(&self.held, &pool.former, pool.length)
+                    .filter(|(held, _)| {
+                        !self.pools.iter().flat_map(|it| &it.prefixes).any(|net| net.contains(*held))
+                    })
+                    .count() as u64,
             }
         };
         self.pools.iter().map(status).collect()

@@ -20,8 +20,8 @@ struct PoolUsageRow {
     resting: u64,
     /// The number of logins that found the pool exhausted.
     exhausted: u64,
-    /// The sessions in prefixes that a reload has removed from the pool. They are not part of `in_use`. IPv4 only.
-    leaving: Option<u64>,
+    /// The sessions in prefixes that a reload has removed from the pool. They are not part of `in_use`.
+    leaving: u64,
 }
 
 /// Prints the list of pools.
@@ -53,7 +53,7 @@ fn address_pool_row(pool: PoolStatus) -> PoolUsageRow {
         in_use: pool.in_use,
         resting: pool.resting,
         exhausted: pool.exhausted,
-        leaving: Some(pool.leaving),
+        leaving: pool.leaving,
     }
 }
 
@@ -67,7 +67,7 @@ fn prefix_pool_row(pool: PrefixPoolStatus) -> PoolUsageRow {
         in_use: pool.in_use,
         resting: pool.resting,
         exhausted: pool.exhausted,
-        leaving: None,
+        leaving: pool.leaving,
     }
 }
 
@@ -79,7 +79,7 @@ fn cells(row: &PoolUsageRow) -> [String; 8] {
         row.in_use.to_string(),
         row.resting.to_string(),
         row.exhausted.to_string(),
-        row.leaving.map(|count| count.to_string()).unwrap_or_default(),
+        row.leaving.to_string(),
         row.prefixes.join(", "),
     ]
 }

@@ -278,6 +278,19 @@ fn fixed_prefix_is_exclusive_and_moves_to_the_users_new_session() {
 }
 
 #[test]
+fn prefixes_of_a_removed_range_count_as_leaving() {
+    let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/48"], &[])], &[]);
+    link(&mut prefixes, 0, 1, "ada");
+    for (range, expected) in
+        [("2001:db8:101::/48", (0, 1)), ("2001:db8:102::/48", (0, 1)), ("2001:db8:100::/48", (1, 0))]
+    {
+        prefixes.configure(&[pool("p", &[range], &[])], &[]);
+        let status = prefixes.status(T(1)).remove(0);
+        assert_eq!((status.in_use, status.leaving), expected, "{range}");
+    }
+}
+
+#[test]
 fn reload_keeps_existing_prefixes() {
     let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
     let first = link(&mut prefixes, 0, 1, "ada");

@@ -238,6 +238,8 @@ pub struct PrefixPoolStatus {
     pub resting: u64,
     /// Number of sessions that got no prefix because none was free.
     pub exhausted: u64,
+    /// Number of prefixes still in use from ranges that a reload removed from the pool since the process started.
+    pub leaving: u64,
 }
 
 /// The IPsec state of a node.
