@@ -445,11 +445,10 @@ async fn enter_cluster(
     front: &ManagementEndpoints,
 ) -> Result<(Replica, Option<Arc<Members>>), StartError> {
     let joins = match &config.cluster {
-        Some(cluster) if cluster.automatic && is_fresh(&log) => {
-            rolling_restart::expect_share(&config.node.data_dir);
-            bootstrap::should_join(config, metrics, &front.waits).await?
-        }
-        Some(cluster) if !cluster.join && is_fresh(&log) => {
+        Some(cluster) if (cluster.automatic || !cluster.join) && is_fresh(&log) => {
+            if cluster.automatic {
+                rolling_restart::expect_share(&config.node.data_dir);
+            }
             bootstrap::should_join(config, metrics, &front.waits).await?
         }
         cluster => cluster.as_ref().is_some_and(|cluster| cluster.join),

@@ -131,9 +131,7 @@ impl AccountingClient for DirectAccountingClient {
     }
 
     fn accounts(&self, group: &str) -> bool {
-        let config = self.config.load();
-        let mut servers = config.radius.iter();
-        servers.any(|server| server.acct_port != 0 && server.group == group)
+        holdfast_aaa::accounting::stored_nas::accounting_server(&self.config.load(), group).is_some()
     }
 
     fn interim_interval_s(&self) -> u32 {

@@ -18,6 +18,9 @@ use crate::table::indexes::nas_attributes::NasIndex;
 use crate::traffic::CounterStore;
 use crate::traffic::tally::ProcessIncarnation;
 
+/// The sequence number of a Stop that is not in the table.
+const FINAL_STOP: u64 = u64::MAX;
+
 /// Writes the table's pending records to the [`undelivered`] files, and a Stop for each session that has opened since
 /// the promotion. The other node knows the older sessions, and ends them itself. Blocks.
 ///
@@ -38,7 +41,12 @@ pub fn save_records(config: &Config, table: &Table, since_promotion: Duration) -
         table.outbox().map(|record| (record.clone(), table.owed_extensions(record.sequence).cloned()));
     let pending = pending.map(|(record, list)| (record, [list.unwrap_or_default(), Extensions::default()]));
     for (record, [own, of_tunnel]) in pending.chain(final_stops(table, since_promotion)) {
-        let is_accounted = |group: &&str| stored_nas::accounting_server(config, group).is_some();
+        // A group that the file no longer has may have had accounting.
+        let is_accounted = |group: &&str| {
+            record.sequence != FINAL_STOP
+                || stored_nas::accounting_server(config, group).is_some()
+                || config.radius.iter().all(|server| server.group != *group)
+        };
         let Some(group) = server_group(&record.session).filter(is_accounted) else { continue };
         let traffic = record.traffic.unwrap_or_else(|| counters.of(&record.session.acct_session_id).into());
         let stored = (own.get().or_else(|| of_tunnel.get()).map(Arc::new), own.get().map(Arc::new));
@@ -57,7 +65,7 @@ fn final_stops(table: &Table, opened_within: Duration) -> impl Iterator<Item = (
     table.tunnels().flat_map(move |(id, tunnel)| {
         tunnel.sessions().filter_map(move |(session, row)| {
             let stop = Owed {
-                sequence: 0,
+                sequence: FINAL_STOP,
                 kind: AccountingKind::Stop,
                 event_ms: table.now_ms(),
                 event_elapsed_ms: table.elapsed_ms(),

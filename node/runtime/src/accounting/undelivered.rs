@@ -73,7 +73,7 @@ pub(super) fn append_unchecked(data_dir: &Path, group: &str, records: &str) -> i
 /// A file cannot be read or written.
 pub fn forget(data_dir: &Path, user: &[u8]) -> io::Result<()> {
     let _writing = WRITING.lock();
-    for path in [list(data_dir, READY)?, list(data_dir, UNCHECKED)?].concat() {
+    for path in list(data_dir)? {
         let text = fs::read_to_string(&path)?;
         match radclient_text::without_user(&text, user) {
             rest if rest.is_empty() => atomic_file::remove(&path)?,
@@ -104,7 +104,10 @@ fn check_and_list(common: &RuntimeHandles) -> io::Result<Vec<PathBuf>> {
     // Only a voter is sure to have the current table.
     let me = common.table.published().me();
     let is_current = common.members.as_ref().is_none_or(|members| members.group().voters.contains(&me));
-    for path in list(&data_dir, UNCHECKED)?.into_iter().filter(|_| is_current) {
+    // The next poll lists the files that this one creates.
+    let (ready, unchecked): (Vec<_>, Vec<_>) =
+        list(&data_dir)?.into_iter().partition(|path| has_extension(path, READY));
+    for path in unchecked.into_iter().filter(|_| is_current) {
         let sessions = directory.all_sessions().into_iter().filter_map(|ids| directory.session(ids.0, ids.1));
         let online = HashSet::<String>::from_iter(sessions.map(|entry| entry.row.acct_session_id.clone()));
         let records = radclient_text::without_sessions(&fs::read_to_string(&path)?, |id| online.contains(id));
@@ -113,15 +116,19 @@ fn check_and_list(common: &RuntimeHandles) -> io::Result<Vec<PathBuf>> {
         }
         atomic_file::remove(&path)?;
     }
-    list(&data_dir, READY)
+    Ok(ready)
 }
 
-fn list(data_dir: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
+fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension().is_some_and(|found| found == extension)
+}
+
+fn list(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths = match fs::read_dir(data_dir.join(DIRECTORY)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         entries => entries?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?,
     };
-    paths.retain(|path| path.extension().is_some_and(|found| found == extension));
+    paths.retain(|path| has_extension(path, READY) || has_extension(path, UNCHECKED));
     paths.sort_unstable();
     Ok(paths)
 }
