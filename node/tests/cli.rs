@@ -26,10 +26,8 @@ fn holdfast<S: AsRef<OsStr>>(dir: &Path, args: impl IntoIterator<Item = S>) -> C
     CommandOutput { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
 }
 
-/// Returns the warnings of `check`, except the one about the test machine's MTU.
 fn warnings(check: &CommandOutput) -> Vec<&str> {
-    let of_network = |line: &&str| line.contains("the default route has an MTU of");
-    check.err.lines().filter(|line| !of_network(line)).collect()
+    check.err.lines().collect()
 }
 
 fn command(dir: &Path) -> Command {

@@ -28,6 +28,8 @@ use secret_file::SecretFileAccess;
 const FILE_MIB_MAX: u64 = 12;
 /// The most characters outside quotes that can begin a value or a table. The parsers need up to 1.4 KiB for each.
 const ITEMS_MAX: usize = 600_000;
+/// The most errors that are reported. A wrong file can have one in each line.
+const ERRORS_MAX: usize = 1_000;
 
 impl Config {
     /// Loads the file, with overrides from this process's environment. `validate` validates the cluster's
@@ -128,6 +130,12 @@ impl Config {
         }
         let mut all = reader.into_errors(&lines()?);
         all.extend(errors);
+        if let Some(more @ 1..) = all.len().checked_sub(ERRORS_MAX) {
+            all.truncate(ERRORS_MAX);
+            let place = Location::File { path: file.to_owned(), line: None };
+            let text = format!("has {more} more errors; correct those above, and check the file again");
+            all.push(ValidationError { place, key: String::new(), text });
+        }
         Err(LoadError::Mistakes(all))
     }
 }

@@ -118,7 +118,7 @@ fn cluster_sections_are_parsed_with_their_warnings() {
     assert_eq!(config.warnings(), [""; 0]);
     let radius = "[[radius]]\naddress = \"10.0.0.5\"\nsecret = \"s\"\n";
     let no_nas_ip = parse(&format!("{BASE}{CLUSTER}{third}{radius}")).expect("valid config");
-    assert!(no_nas_ip.warnings()[0].starts_with("[aaa] nas_ip_address is not set"));
+    assert_eq!(no_nas_ip.warnings(), [""; 0]);
     let anycast = "[anycast]\naddresses = [\"2001:db8::1\", \"192.0.2.1\"]\n";
     let named = parse(&format!("{BASE}{CLUSTER}{third}{radius}{anycast}")).expect("valid config");
     assert_eq!(named.nas_ipv4(), Some([192, 0, 2, 1].into()));

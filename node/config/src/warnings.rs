@@ -15,8 +15,6 @@ use super::model::Config;
 use super::sections::aaa_radius_realm::LocalUse;
 use super::values::duration;
 use super::values::secret::Secret;
-use crate::radius_attributes::AttributeName;
-use crate::radius_attributes::dictionary::attribute::TUNNEL_SERVER_ENDPOINT;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The `HOLDFAST_` variables that are valid although they set no key.
@@ -40,15 +38,12 @@ impl Config {
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = self.service_errors(false);
         warnings.extend(self.even_members());
-        warnings.extend(self.no_common_nas());
-        warnings.extend(self.no_common_nas_ipv6());
         warnings.extend(self.unused_users_or_servers());
         warnings.extend(super::decisions::vrf_entitlement::warnings(self));
         warnings.extend(self.unrestricted_lac_profile());
         warnings.extend(self.short_keepalive_intervals());
         warnings.extend(self.coa_without_listener());
         warnings.extend(self.control_characters_in_secrets());
-        warnings.extend(self.ignored_endpoints());
         warnings.extend(covered_servers::warnings(self));
         warnings.extend(self.too_many_sessions());
         warnings.extend(super::sections::forward::warnings(self));
@@ -93,20 +88,6 @@ impl Config {
         Some(format!(
             "[l2tp] max_sessions is {wanted}, but the session table holds {SESSIONS_MAX} sessions, {held}; \
              lower max_sessions, and use a second cluster for more subscribers"
-        ))
-    }
-
-    /// Warns if `ignore_attributes` hides requests for tunnel switching, as a broad entry such as
-    /// Cisco-AVPair does. The RADIUS server may not have checked such a user's password.
-    fn ignored_endpoints(&self) -> Option<String> {
-        let endpoints =
-            [AttributeName::new(None, TUNNEL_SERVER_ENDPOINT), AttributeName::of_pair("vpdn:ip-addresses")];
-        let is_ignored = |name: &AttributeName| self.aaa.forward && self.aaa.attributes.ignores(name);
-        let name = endpoints.into_iter().find(is_ignored)?;
-        Some(format!(
-            "[aaa] ignore_attributes covers {name}: a subscriber that RADIUS switches to another LNS with \
-             this attribute may be served locally without a password check; list only the specific \
-             attributes or pairs that you need to ignore"
         ))
     }
 
@@ -251,12 +232,14 @@ impl Config {
 
     /// Warns about a LAC profile that lets any host open tunnels.
     fn unrestricted_lac_profile(&self) -> Option<String> {
-        let is_open = |lac: &super::LacConfig| lac.secret.is_none() && lac.addresses.is_empty();
-        let open = |lac: &&super::LacConfig| lac.allowed && is_open(lac) && lac.ipsec.mode().is_none();
-        let lac = self.lacs.iter().find(open)?;
+        let is_open = |lac: &&super::LacConfig| {
+            let is_challenged = lac.secret.is_some() && lac.require_challenge;
+            lac.allowed && !is_challenged && lac.addresses.is_empty() && lac.ipsec.mode().is_none()
+        };
+        let lac = self.lacs.iter().find(is_open)?;
         Some(format!(
-            "the [[lac]] \"{}\" has neither secret nor addresses: any host that reaches the L2TP port can \
-             open tunnels; set at least one of the two keys",
+            "the [[lac]] \"{}\" has neither a secret that it demands nor addresses: any host that reaches the L2TP \
+             port can open tunnels; set addresses, or a secret without require_challenge = false",
             lac.name
         ))
     }
@@ -294,27 +277,6 @@ impl Config {
                  {}; add a witness to get an odd number of members",
                 (voters - 1) / 2,
                 voters - 1
-            )
-        })
-    }
-
-    fn no_common_nas(&self) -> Option<String> {
-        let no_nas_ip = self.cluster.is_some() && !self.radius.is_empty() && self.nas_ipv4().is_none();
-        no_nas_ip.then(|| {
-            "[aaa] nas_ip_address is not set and there is no IPv4 [anycast] address to use instead: RADIUS \
-             servers treat each node as a separate NAS and keep stale sessions after a failover; set it to \
-             the same address on all members"
-                .to_owned()
-        })
-    }
-
-    fn no_common_nas_ipv6(&self) -> Option<String> {
-        let server = self.radius.iter().find(|server| server.acct_port != 0 && server.address.is_ipv6())?;
-        (self.cluster.is_some() && self.aaa.nas_ipv6_address.is_none()).then(|| {
-            format!(
-                "[aaa] nas_ipv6_address is not set: the RADIUS server {} may identify sessions by each node's IPv6 \
-                 source address, and keep stale sessions after a failover; set it to the same address on all members",
-                server.address
             )
         })
     }
@@ -393,9 +355,6 @@ mod tests {
         for right in [&[LAC, USER][..], &[LAC, RADIUS], &[LAC, USER, RADIUS, "[aaa]\nlocal = \"first\"\n"]] {
             assert_eq!(warnings(right), [""; 0], "{right:?}");
         }
-        let ignores = "[aaa]\nforward = true\nignore_attributes = [\"Cisco-AVPair\"]\n";
-        warns(&[LAC, RADIUS, ignores], "covers Cisco-AVPair vpdn:ip-addresses");
-        assert_eq!(warnings(&[LAC, RADIUS, &ignores.replace("true", "false")]), [""; 0]);
         warns(&[USER], "lac: is missing");
         let most = "[l2tp]\nmax_sessions = 1000000\n";
         assert_eq!(warnings(&[LAC, USER, most]), [""; 0]);
@@ -412,7 +371,8 @@ mod tests {
         warns(&[LAC, USER, RADIUS, "auth_port = 0\n"], "aaa.local: disables the [[user]]s");
         warns(&[LAC, USER, RADIUS], "the [[user]]s are never used");
         warns(&[LAC, USER, RADIUS, "[aaa]\nlocal = \"only\"\n"], "never queried");
-        warns(&["[[lac]]\nname = \"l\"\nhost_name = \"*\"\n", USER], "neither secret nor addresses");
+        warns(&["[[lac]]\nname = \"l\"\nhost_name = \"*\"\n", USER], "any host that reaches");
+        warns(&[LAC, "require_challenge = false\n", USER], "any host that reaches");
         warns(&[LAC, USER, "[l2tp]\nhello_interval = \"1ms\"\n"], "hello_interval = \"1ms\"");
         warns(&[LAC, USER, "[ppp]\necho_interval = \"999ms\"\n"], "echo_interval");
         warns(&[LAC, "[[user]]\nname = \"u\"\npassword = \"he\\new\"\n"], "has a control character");

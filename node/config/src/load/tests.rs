@@ -29,6 +29,17 @@ fn endless_list_is_rejected_before_it_is_parsed() {
 }
 
 #[test]
+fn errors_beyond_the_limit_are_only_counted() {
+    let text = String::from_iter((0..ERRORS_MAX + 5).map(|n| format!("[[user]]\nname = '{n}'\n")));
+    let file = format!("[[pool]]\nname = 'p'\nprefixes = ['100.64.0.0/24']\n{text}");
+    let Err(LoadError::Mistakes(errors)) = Config::parse(Path::new("h.toml"), &file, []) else {
+        panic!("valid")
+    };
+    assert_eq!(errors.len(), ERRORS_MAX + 1);
+    assert!(errors[ERRORS_MAX].text.starts_with("has 5 more errors"), "{}", errors[ERRORS_MAX]);
+}
+
+#[test]
 fn conflicts_are_found_with_their_lines_among_many_entries() {
     const ENTRIES: usize = 20_000;
     let user = |name: &str, prefix: &str| {

@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use holdfast_config::Config;
+use holdfast_config::{Config, PppConfig};
 use holdfast_dataplane::inner_mtu;
 use holdfast_io::path_mtu_query::{PathMtuQuery, interface_mtu};
 
@@ -15,13 +15,14 @@ const DEFAULT_ROUTE_TARGETS: (Ipv4Addr, Ipv6Addr) =
 /// A path to the LACs: its description, the LAC's address (or a placeholder), and the path MTU.
 type EgressPath = (String, SocketAddr, u16);
 
-/// Returns a warning if the smallest path MTU is too small for `[ppp] mtu`.
+/// Returns a warning if the smallest path MTU is too small for a `[ppp] mtu` that the operator has chosen. The default
+/// only asks for what the path carries.
 pub(crate) fn small_mtu_warning(config: &Config) -> Option<String> {
     let inner_mtu = |(_, peer, mtu): &EgressPath| inner_mtu::inner_mtu(*mtu, inner_mtu::overhead(peer));
     let egress = egress_paths(config).into_iter().min_by_key(inner_mtu)?;
     let (inner_mtu, wanted) = (inner_mtu(&egress), config.ppp.mtu);
     let (name, peer, mtu) = egress;
-    (inner_mtu < wanted).then(|| {
+    (inner_mtu < wanted && wanted != PppConfig::default().mtu).then(|| {
         format!(
             "{name} has an MTU of {mtu} bytes, which leaves {inner_mtu} bytes for subscriber packets, less than \
              [ppp] mtu = {wanted}; larger packets are fragmented, or their sender gets an ICMP error. To \

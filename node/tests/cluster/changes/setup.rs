@@ -53,8 +53,10 @@ fn added_member_derives_its_settings_from_the_shared_file_and_its_certificate() 
     assert!(!dir.join("ca.key").exists() && !dir.join("node-1.key").exists());
     fs::write(&file, fs::read_to_string(&file).unwrap().replace("/etc/holdfast", dir.to_str().unwrap()))
         .unwrap();
-    let Config { node, anycast, cluster: own, coa, web, ppp, .. } =
-        Config::load(&file, credentials::validate).unwrap();
+    let config = Config::load(&file, credentials::validate).unwrap();
+    assert_eq!(config.warnings(), [""; 0]);
+    assert_eq!(config.protect.networks, [], "the RADIUS hosts' other ports stay open");
+    let Config { node, anycast, cluster: own, coa, web, ppp, .. } = config;
     assert_eq!(
         format!(
             "{:?}",

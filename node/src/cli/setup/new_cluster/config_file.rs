@@ -18,20 +18,12 @@ pub(super) fn text(plan: &NetworkPlan, cluster: &str, password_hash: &str) -> St
     let (anycast, lacs) = (list("addresses", &plan.anycast), list("addresses", &plan.lacs));
     let bfd = plan.bfd_interval.map(|ms| format!("bfd_interval = \"{ms}ms\"\n")).unwrap_or_default();
     let (ppp, pool, radius) = (ppp(plan), pool(plan), String::from_iter(plan.radius.iter().map(radius)));
-    let nas = plan.anycast.iter().find(|it| it.is_ipv6()).filter(|_| plan.radius.iter().any(IpAddr::is_ipv6));
-    let nas = nas.map(|address| format!("[aaa]\nnas_ipv6_address = \"{address}\"\n\n")).unwrap_or_default();
-    let protected = list(
-        "networks",
-        IpNet::aggregate(
-            &plan.radius.iter().map(|it| IpNet::from(*it)).chain(plan.protected.clone()).collect(),
-        ),
-    );
+    let protected = list("networks", IpNet::aggregate(&plan.protected));
     let members = String::from_iter((0..plan.members.len()).map(|index| member(plan, index, index + 1)));
     format!(
         r#"# All members use this file. After a change, copy it to each of them, and run: holdfast reload --all
 
 [node]
-host_name = "lns"
 {listen}
 [anycast]
 {anycast}local_as = {local_as}
@@ -43,7 +35,7 @@ name = "carrier"
 
 {ppp}
 {pool}
-{nas}{radius}# Subscribers cannot reach these networks, nor the members, their routers and the LACs.
+{radius}# Subscribers cannot reach these networks, nor the members, their routers, the LACs and the RADIUS ports.
 [protect]
 {protected}
 # Metrics (port 9701) and the console (port 9702), on each member's address.
