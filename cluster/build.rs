@@ -8,27 +8,6 @@ use std::{env, fs};
 const NEXT_FIELD: &str =
     "// Version of the table in which an owner last wrote the row.\n  uint32 written_in = 1000;\n";
 
-/// Public messages and `oneof`s that may gain fields or variants. The names have no leading dot, because a
-/// fully qualified name would also match the types nested in it.
-const EXTENSIBLE: &[&str] = &[
-    "commands.ChangeSharedNetworks",
-    "commands.ExtendedBatch",
-    "commands.ExtendedCommand",
-    "commands.ExtendedCommand.kind",
-    "commands.ExtensionChange",
-    "commands.ExtensionChange.action",
-    "commands.TunnelAnswer",
-    "records.ControlRow",
-    "records.EthernetRow",
-    "records.FormatRow",
-    "records.LineRateRow",
-    "records.LineRatesRow",
-    "records.PseudowireRow",
-    "records.Quota",
-];
-/// This message of `records.proto` and all later ones are extensible too.
-const FIRST_EXTENSIBLE_RECORD: &str = "TimersRow";
-
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");
     let sources =
@@ -38,16 +17,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         dirs.insert(0, next_records()?);
     }
     let files = protox::compile(sources, dirs)?;
-    let mut config = prost_build::Config::new();
-    let records =
-        files.file.iter().filter(|file| file.name() == "records.proto").flat_map(|file| &file.message_type);
-    let later = records.map(|message| message.name()).skip_while(|name| *name != FIRST_EXTENSIBLE_RECORD);
-    for name in
-        later.map(|name| format!("records.{name}")).chain(EXTENSIBLE.iter().copied().map(String::from))
-    {
-        config.type_attribute(name, "#[non_exhaustive]");
-    }
-    config
+    prost_build::Config::new()
         // Boxed to save memory: the table has many rows, and few of them belong to a site-to-site tunnel.
         .boxed(".holdfast.records.SessionRow.site")
         // These types can hold keys, which `Debug` must not print.

@@ -22,15 +22,15 @@ fn entry(commands: Vec<Command>) -> CommandBatch {
 fn apply(table: &mut Table, commands: Vec<Command>) {
     let index = table.applied() + 1;
     let mut effects = Vec::new();
-    let verdicts = table.apply(index, entry(commands), &mut effects);
-    assert!(verdicts.iter().all(|verdict| verdict.is_accepted()), "{verdicts:?}");
+    let results = table.apply(index, entry(commands), &mut effects);
+    assert!(results.iter().all(|result| result.is_accepted()), "{results:?}");
 }
 
 fn tunnel(id: u32) -> CreateTunnel {
     let address =
         |text: &str| Some(SocketAddress::from(text.parse::<std::net::SocketAddr>().expect("valid address")));
     CreateTunnel {
-        life: holdfast_cluster::Life::first_of(holdfast_cluster::Epoch::new(1)).get(),
+        generation: holdfast_cluster::Generation::first_of(holdfast_cluster::Epoch::new(1)).get(),
         row: Some(TunnelRow {
             tunnel_id: id,
             state: TunnelState::HalfOpen as i32,
@@ -64,7 +64,7 @@ fn session(tunnel: u32, id: u32) -> PutSession {
 fn change(tunnel: u32, revision: u64) -> ChangeTunnel {
     ChangeTunnel {
         tunnel_id: tunnel,
-        life: holdfast_cluster::Life::first_of(holdfast_cluster::Epoch::new(1)).get(),
+        generation: holdfast_cluster::Generation::first_of(holdfast_cluster::Epoch::new(1)).get(),
         revision,
         ..ChangeTunnel::default()
     }

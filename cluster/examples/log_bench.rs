@@ -17,7 +17,7 @@ use holdfast_cluster::records::{
     NcpRow, PppRow, Prefix, QueuedMessage, Service, SessionRow, SessionState, SocketAddress, TunnelRow,
     TunnelState,
 };
-use holdfast_cluster::{NodeId, Output, Replica, ReplicaConfig, Table, Verdict};
+use holdfast_cluster::{ApplyResult, NodeId, Output, Replica, ReplicaConfig, Table};
 use prost::Message;
 
 const TUNNELS: u16 = 2_000;
@@ -55,7 +55,7 @@ fn measure_log(dir: &Path, outstanding: usize) -> Result<(), Box<dyn Error>> {
             revisions[next] += 1;
             let hello = ChangeTunnel {
                 tunnel_id: tunnel_id(next as u16),
-                life: holdfast_cluster::Life::first_of(holdfast_cluster::Epoch::new(1)).get(),
+                generation: holdfast_cluster::Generation::first_of(holdfast_cluster::Epoch::new(1)).get(),
                 revision: revisions[next],
                 received: Some((revisions[next] % 0x1_0000) as u32),
                 ..ChangeTunnel::default()
@@ -67,7 +67,7 @@ fn measure_log(dir: &Path, outstanding: usize) -> Result<(), Box<dyn Error>> {
             replica.advance()?;
         }
         while let Some(output) = replica.poll_output() {
-            completed += u64::from(matches!(output, Output::Verdict { .. }));
+            completed += u64::from(matches!(output, Output::Applied { .. }));
         }
         slowest = slowest.max(round.elapsed());
     }
@@ -118,8 +118,8 @@ impl TableFiller {
         let delivered = Acknowledge { sequences: vec![self.accounting] }.into();
         let batch = CommandBatch { commands: vec![command, delivered], ..CommandBatch::default() };
         let batch = CommandBatch::decode(batch.encode_to_vec().as_slice()).expect("encoded above");
-        let verdicts = self.table.apply(self.index, batch, &mut Vec::new());
-        assert!(verdicts.iter().all(Verdict::is_accepted), "the bench's own commands are accepted");
+        let results = self.table.apply(self.index, batch, &mut Vec::new());
+        assert!(results.iter().all(ApplyResult::is_accepted), "the bench's own commands are accepted");
         self.accounting = self.table.outbox().last().map_or(self.accounting, |record| record.sequence);
     }
 
@@ -154,7 +154,7 @@ fn take_all_groups() -> Take {
 fn change(tunnel: u16) -> ChangeTunnel {
     ChangeTunnel {
         tunnel_id: tunnel_id(tunnel),
-        life: holdfast_cluster::Life::first_of(holdfast_cluster::Epoch::new(1)).get(),
+        generation: holdfast_cluster::Generation::first_of(holdfast_cluster::Epoch::new(1)).get(),
         ..ChangeTunnel::default()
     }
 }
@@ -175,7 +175,7 @@ fn create(tunnel_id: u32) -> CreateTunnel {
         ..TunnelRow::default()
     };
     CreateTunnel {
-        life: holdfast_cluster::Life::first_of(holdfast_cluster::Epoch::new(1)).get(),
+        generation: holdfast_cluster::Generation::first_of(holdfast_cluster::Epoch::new(1)).get(),
         row: Some(row),
     }
 }

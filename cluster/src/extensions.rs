@@ -37,7 +37,6 @@ pub struct Extensions(Option<Arc<Vec<ExtensionEntry>>>);
 
 /// Stored state that this release cannot decode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Undecodable {
     /// A mandatory entry with this tag is unknown or invalid.
     #[error("mandatory extension {0}")]

@@ -16,8 +16,8 @@
 
 use std::time::Duration;
 
-use crate::commands::ExtendedCommand;
-use crate::commands::extended_command::Kind;
+use crate::commands::Command;
+use crate::commands::command::Kind;
 use crate::limits::{
     LEASE_DOUBT_MS, LEASE_MARGIN_MS, LEASE_MS, PROBE_INTERVAL_MS, SILENCE_MAX_MS, SILENCE_MS, STALL_MS,
 };
@@ -146,7 +146,7 @@ impl Timers {
     }
 }
 
-impl From<Timers> for ExtendedCommand {
+impl From<Timers> for Command {
     fn from(timers: Timers) -> Self {
         Self { kind: Some(Kind::SetTimers(timers.to_row())), extensions: Vec::new() }
     }

@@ -34,8 +34,7 @@ pub struct Epoch(u32);
 /// The upper 32 bits are the epoch of the tunnel's group, so all generations under an earlier owner are
 /// lower.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[doc(alias = "Generation")]
-pub struct Life(u64);
+pub struct Generation(u64);
 
 /// The side that opened a tunnel or requested a call. This is independent of which side is the LNS or
 /// terminates PPP.
@@ -83,7 +82,7 @@ impl Epoch {
     }
 }
 
-impl Life {
+impl Generation {
     /// Wraps a raw generation from a row.
     pub const fn new(value: u64) -> Self {
         Self(value)
@@ -143,7 +142,7 @@ impl fmt::Display for Epoch {
 }
 
 /// Prints in hexadecimal, so that the epoch is visible in the upper digits.
-impl fmt::Display for Life {
+impl fmt::Display for Generation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:#x}", self.0)
     }

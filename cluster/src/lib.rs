@@ -7,7 +7,7 @@
 //! * [`log`]: the Raft log and snapshots on disk.
 //! * [`liveness`]: failure detection, leases and failover decisions.
 //! * [`Timers`]: the failure timeout and the lease, which the table stores for all members.
-//! * [`ways`]: reachability of the LACs and the core.
+//! * [`reachability`]: reachability of the LACs and the core.
 //! * [`panics`]: records which command the table was applying when it panicked.
 //! * [`hold`]: the queue of control messages that wait for their group's next owner.
 //!
@@ -22,20 +22,20 @@ pub mod liveness;
 pub mod log;
 pub mod overloaded;
 pub mod panics;
+pub mod reachability;
 pub mod replica;
 pub mod table;
-pub mod ways;
 
-mod extended_commands;
+mod command_builders;
 mod failure_timeout_and_lease;
 mod ids;
 #[cfg(test)]
 mod testing;
 
 pub use failure_timeout_and_lease::Timers;
-pub use ids::{Epoch, Initiator, Life, NodeId};
+pub use ids::{Epoch, Generation, Initiator, NodeId};
 pub use replica::{Output, Replica, ReplicaConfig, ReplicaError};
-pub use table::{AddressRefusal, Effect, Refusal, Table, Verdict};
+pub use table::{AddressRefusal, ApplyResult, Effect, Refusal, Table};
 
 /// The rows of the table (proto/records.proto).
 #[allow(clippy::all)]

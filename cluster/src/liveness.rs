@@ -101,14 +101,15 @@ use crate::datagrams::Datagram;
 use crate::datagrams::datagram::Body;
 use crate::failure_timeout_and_lease::Timers;
 use crate::limits::{
-    LEASE_DOUBT_MS, LEASE_MARGIN_MS, LEASE_MS, LONELY_MS, PROBE_OCTETS_MAX, SILENCE_MS, START_GRACE_MS,
+    LEASE_DOUBT_MS, LEASE_MARGIN_MS, LEASE_MS, NO_QUORUM_MS, PROBE_OCTETS_MAX, SILENCE_MS, START_GRACE_MS,
 };
+use crate::reachability::{self, Reachability};
 use crate::table::Ownership;
-use crate::ways::{self, Ways};
 
 // The safety argument in the module documentation depends on these relations.
 const _: () = assert!(LEASE_MS + LEASE_MARGIN_MS <= SILENCE_MS);
-const _: () = assert!(LEASE_DOUBT_MS < SILENCE_MS && SILENCE_MS < START_GRACE_MS && LONELY_MS > SILENCE_MS);
+const _: () =
+    assert!(LEASE_DOUBT_MS < SILENCE_MS && SILENCE_MS < START_GRACE_MS && NO_QUORUM_MS > SILENCE_MS);
 
 /// The Raft state of this node's replica. A view with a lower term than an earlier one is ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -141,8 +142,8 @@ pub enum Output {
     Down(NodeId),
     /// The member answered for the first time, or is alive again.
     Back(NodeId),
-    /// `true`: this node has had no leader or no quorum for [`LONELY_MS`]. `false`: it has both again.
-    Lonely(bool),
+    /// `true`: this node has had no leader or no quorum for [`NO_QUORUM_MS`]. `false`: it has both again.
+    LacksQuorum(bool),
 }
 
 /// Why a datagram was dropped.
@@ -179,7 +180,7 @@ pub struct Liveness {
     replacing_self: u32,
     follower_lease: FollowerLease,
     failover: FailoverPlanner,
-    reachability: Ways,
+    reachability: Reachability,
     /// This node's disk is full.
     disk_full: bool,
     ineligible: BTreeSet<NodeId>,
@@ -214,7 +215,7 @@ impl Liveness {
             replacing_self: 0,
             follower_lease: FollowerLease::new(now),
             failover: FailoverPlanner::default(),
-            reachability: Ways::default(),
+            reachability: Reachability::default(),
             disk_full: false,
             ineligible: BTreeSet::new(),
             health: Health::Well,
@@ -272,16 +273,19 @@ impl Liveness {
 
     /// Sets whether this node has routes to the LACs and to the ISP's core. It reports this in its probes and
     /// acknowledgements.
-    pub fn set_ways(&mut self, reachability: Ways) {
+    pub fn set_reachability(&mut self, reachability: Reachability) {
         self.reachability = reachability;
-        if is_planted(Bug::LostWayUnsaid) {
-            self.reachability = Ways::default();
+        if is_planted(Bug::LostRouteUnreported) {
+            self.reachability = Reachability::default();
         }
         for route in [&mut self.reachability.lacs, &mut self.reachability.core] {
             if is_planted(Bug::DoubtUnsaid)
-                && matches!(route, crate::ways::Way::InDoubt | crate::ways::Way::Returning)
+                && matches!(
+                    route,
+                    crate::reachability::RouteState::InDoubt | crate::reachability::RouteState::Returning
+                )
             {
-                *route = crate::ways::Way::There;
+                *route = crate::reachability::RouteState::There;
             }
         }
     }
@@ -374,11 +378,11 @@ impl Liveness {
     }
 
     /// Returns what each live member, including this node, reports about its routes to the LACs and the core.
-    pub fn ways(&self) -> BTreeMap<NodeId, Ways> {
+    pub fn reachability(&self) -> BTreeMap<NodeId, Reachability> {
         let alive = self.peers.iter().filter(|(_, peer)| peer.state == State::Alive);
         let others = alive.map(|(node, peer)| (*node, peer.reachability));
         let mut all = others.chain(std::iter::once((self.me, self.reachability))).collect();
-        ways::mark_unchecked_as_uncertain(&mut all);
+        reachability::mark_unchecked_as_uncertain(&mut all);
         all
     }
 
@@ -444,8 +448,8 @@ impl Liveness {
     /// Records that a [`Reassign`] was accepted, refused or lost. `applied` is this node's applied index at
     /// that time. The next attempt is allowed [`REASSIGN_RETRY_MS`](crate::limits::REASSIGN_RETRY_MS) after
     /// the previous one.
-    pub fn handle_verdict(&mut self, from: NodeId, applied: u64) {
-        self.failover.handle_verdict(from);
+    pub fn handle_result(&mut self, from: NodeId, applied: u64) {
+        self.failover.handle_result(from);
         self.replacing_self = self.replacing_self.saturating_sub(u32::from(from == self.me));
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.finish_reassignment(applied.max(self.view.last));

@@ -10,8 +10,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use holdfast_protocol::TunnelId;
 
-use crate::commands::ExtendedCommand;
-use crate::commands::extended_command::Kind;
+use crate::commands::Command;
+use crate::commands::command::Kind;
 use crate::ids::tunnel_id;
 use crate::table::Effect;
 
@@ -21,7 +21,6 @@ const MESSAGE_CHARS_MAX: usize = 200;
 /// A panic that [`catch`] has caught.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("internal error (panic) {position}: {message}")]
-#[non_exhaustive]
 pub struct Panic {
     /// What the table was doing.
     pub position: Position,
@@ -31,7 +30,6 @@ pub struct Panic {
 
 /// What the table is doing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Position {
     /// The kind of work.
     pub stage: Stage,
@@ -45,7 +43,6 @@ pub struct Position {
 
 /// The kinds of work on the table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Stage {
     /// A log entry is applied to the table.
     Apply,
@@ -82,7 +79,7 @@ pub fn note_effect(effect: &Effect) {
         | Effect::SessionChanged { tunnel, .. }
         | Effect::SessionReplaced { tunnel, .. }
         | Effect::SessionRemoved { tunnel, .. } => Some(*tunnel),
-        Effect::GroupTaken { .. } | Effect::AccountingOwed { .. } | Effect::AccountingLost { .. } => None,
+        Effect::GroupTaken { .. } | Effect::RecordQueued { .. } | Effect::AccountingLost { .. } => None,
     };
     TRAIL.with_borrow_mut(|trail| {
         let started = trail.commands.partition_point(|(first, _)| *first <= trail.next_effect);
@@ -113,7 +110,7 @@ pub(crate) fn note_entry(effects: usize) {
 }
 
 /// Records that a command is about to be applied. `effects` is the current length of the effect list.
-pub(crate) fn note_command(index: u64, command: &ExtendedCommand, effects: usize) {
+pub(crate) fn note_command(index: u64, command: &Command, effects: usize) {
     let described = command.kind.as_ref().map(describe);
     let position = Position {
         stage: Stage::Apply,

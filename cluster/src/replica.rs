@@ -14,16 +14,16 @@
 //! A thread that must not pause for long calls [`Replica::exchange`] and [`Replica::apply_next`] instead, and
 //! so keeps Raft running while committed entries wait to be applied.
 //!
-//! A proposal can be lost if the leader dies or a message is dropped. After `limits::BATCH_PATIENCE_TICKS`,
+//! A proposal can be lost if the leader dies or a message is dropped. After `limits::BATCH_TIMEOUT_TICKS`,
 //! the replica sends the next batch, but still delivers a late result. When it stops waiting, it emits
 //! [`Output::Unanswered`], and the proposer must resubmit the command. The replica resubmits tunnel changes
 //! automatically only after an election.
 
 mod batcher;
-mod cluster_generation;
 mod consensus;
 mod erasure;
 mod leadership_transfer;
+mod lineage;
 mod linearizable_reads;
 mod members;
 #[cfg(holdfast_next)]
@@ -56,9 +56,9 @@ use crate::extensions::Extensions;
 use crate::ids::NodeId;
 
 pub use batcher::ProposeError;
-pub use cluster_generation::{Lineage, is_fresh};
 pub use consensus::{Committed, Consensus, Transport};
 pub(crate) use consensus::{Leadership, NoTransport};
+pub use lineage::{Lineage, is_fresh};
 pub use linearizable_reads::PendingRead;
 pub(crate) use members::TransferError;
 pub use members::{MemberChange, Members, MembersError, Progress};
@@ -68,19 +68,18 @@ pub use repair::{Repair, RepairError};
 pub use table_version::VersionCeiling;
 
 use self::batcher::CommandQueue;
-use self::consensus::ExtendedConsensus;
 use self::erasure::Compaction;
 use self::proposing::InFlightBatch;
 use self::raft_group::RaftGroup;
-use crate::commands::extended_command::Kind;
-use crate::commands::{Command, ExtendedBatch, ExtendedCommand, Tick};
+use crate::commands::command::Kind;
+use crate::commands::{Command, CommandBatch, Tick};
 use crate::failure_timeout_and_lease::Timers;
 use crate::limits::{
     BATCH_COMMANDS_MAX, CLOCKS_DIFFER_S, COMMAND_VERSION, MAINTENANCE_TICKS, TABLE_TIME_STEP_MS,
     UNAPPLIED_MAX,
 };
 use crate::log::{LogError, LogSizes, LogStore, Recovery};
-use crate::table::{Effect, Restore, RestoreError, Table, Verdict};
+use crate::table::{ApplyResult, Effect, Restore, RestoreError, Table};
 
 /// The identity and initial membership of a replica.
 #[derive(Clone, Debug)]
@@ -102,27 +101,16 @@ impl ReplicaConfig {
     }
 }
 
-/// An [`Output`], with the state that its type has no field for.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub struct ExtendedOutput {
-    /// The event.
-    pub output: Output,
-    /// The list of the effect's tunnel or session right after its command, or the last list of a removed session. It is
-    /// empty for other outputs.
-    pub extensions: Extensions,
-}
-
 /// An event from the replica. Events are ordered: the table changes (effects) of a batch come before the
 /// results of its proposals.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
     /// The result of a proposal.
-    Verdict {
+    Applied {
         /// The token that was passed to `propose`.
         token: u64,
         /// Whether the table accepted the command.
-        verdict: Verdict,
+        result: ApplyResult,
     },
     /// The replica has stopped waiting for the proposal's result. The command may or may not be applied.
     Unanswered {
@@ -214,7 +202,7 @@ pub enum ReplicaError {
 pub struct Replica {
     config: ReplicaConfig,
     table: Table,
-    consensus: Box<dyn ExtendedConsensus>,
+    consensus: Box<dyn Consensus>,
     /// Commands waiting to be proposed. Those without a token come from the replica itself.
     batcher: CommandQueue<Option<u64>>,
     /// Proposed batches that await their result, oldest first. Only the newest can delay the next batch.
@@ -307,7 +295,7 @@ impl Replica {
             &config,
             Box::new(log),
             Box::new(transport),
-            table.generation(),
+            table.recovery_id(),
             &mut committed,
         )?;
         let mut replica = Self {
@@ -341,16 +329,11 @@ impl Replica {
 
     /// Queues a command. Its result will carry `token`. Call `advance` after queuing all available commands.
     pub fn propose(&mut self, token: u64, command: Command) -> Result<(), ProposeError> {
-        self.propose_extended(token, command.into())
-    }
-
-    /// Like [`Self::propose`], for a command of any table version.
-    pub fn propose_extended(&mut self, token: u64, command: ExtendedCommand) -> Result<(), ProposeError> {
         // Refuse row extensions that the table version does not allow before they enter the log. A member of
         // an earlier release would skip them and accept the rest of the command.
         if let Err(refusal) = self.table.check_extensions(&command) {
-            let verdict = Verdict::Refused(refusal);
-            self.outputs.push_back(Output::Verdict { token, verdict });
+            let result = ApplyResult::Refused(refusal);
+            self.outputs.push_back(Output::Applied { token, result });
             return Ok(());
         }
         // A new cluster distributes its groups evenly only if the table version is raised before the first
@@ -469,14 +452,14 @@ impl Replica {
 
     /// The next output.
     pub fn poll_output(&mut self) -> Option<Output> {
-        self.poll_extended_output().map(|next| next.output)
+        self.poll_output_and_extensions().map(|(output, _)| output)
     }
 
-    /// Like [`Self::poll_output`], with the extensions of the row that an effect concerns.
-    pub fn poll_extended_output(&mut self) -> Option<ExtendedOutput> {
+    /// The next output, and for an effect the extensions of its row right after the command.
+    pub fn poll_output_and_extensions(&mut self) -> Option<(Output, Extensions)> {
         let output = self.outputs.pop_front()?;
         let list = self.effect_extensions.pop_front_if(|_| matches!(output, Output::Effect(_)));
-        Some(ExtendedOutput { output, extensions: list.unwrap_or_default() })
+        Some((output, list.unwrap_or_default()))
     }
 
     /// Disables the table's check for address conflicts. The simulation must detect this planted bug.
@@ -585,24 +568,24 @@ impl Replica {
         let ours = (batch.origin, batch.boot) == (self.config.node_id.get(), self.config.boot);
         let sequence = batch.sequence;
         let mut effects = Vec::new();
-        let declared_down = |(at, command): (usize, &ExtendedCommand)| match &command.kind {
-            Some(crate::commands::extended_command::Kind::Assign(assign)) if assign.term != 0 => {
+        let declared_down = |(at, command): (usize, &Command)| match &command.kind {
+            Some(crate::commands::command::Kind::Assign(assign)) if assign.term != 0 => {
                 Some((at, NodeId::new(assign.from)))
             }
             _ => None,
         };
         let assigns: Vec<_> = batch.commands.iter().enumerate().filter_map(declared_down).collect();
-        let verdicts = self.table.apply_observed(index, batch, &mut effects, |table, effects| {
+        let results = self.table.apply_observed(index, batch, &mut effects, |table, effects| {
             self.effect_extensions.extend(effects.iter().map(|effect| table.extensions_of(effect)));
         });
-        let accepted = assigns.into_iter().filter(|(at, _)| verdicts[*at].is_accepted());
+        let accepted = assigns.into_iter().filter(|(at, _)| results[*at].is_accepted());
         self.fenced = accepted.map(|(_, node)| node).collect();
         self.outputs.extend(effects.into_iter().map(Output::Effect));
         let completed = self.in_flight.iter().position(|batch| ours && batch.sequence == sequence);
         if let Some(batch) = completed.and_then(|position| self.in_flight.remove(position)) {
-            let answers = batch.tokens.into_iter().zip(verdicts);
+            let answers = batch.tokens.into_iter().zip(results);
             self.outputs.extend(
-                answers.filter_map(|(token, verdict)| token.map(|token| Output::Verdict { token, verdict })),
+                answers.filter_map(|(token, result)| token.map(|token| Output::Applied { token, result })),
             );
         }
         Ok(())
@@ -668,12 +651,12 @@ impl Replica {
 }
 
 /// Decodes a log entry. Fails if it needs a newer table version than this binary supports.
-fn decode_batch(index: u64, data: &[u8]) -> Result<ExtendedBatch, ReplicaError> {
-    let batch = ExtendedBatch::decode(data).map_err(|error| ReplicaError::Entry { index, error })?;
+fn decode_batch(index: u64, data: &[u8]) -> Result<CommandBatch, ReplicaError> {
+    let batch = CommandBatch::decode(data).map_err(|error| ReplicaError::Entry { index, error })?;
     check_version(index, batch)
 }
 
-fn check_version(index: u64, batch: ExtendedBatch) -> Result<ExtendedBatch, ReplicaError> {
+fn check_version(index: u64, batch: CommandBatch) -> Result<CommandBatch, ReplicaError> {
     let raised = batch.commands.iter().map(|command| match &command.kind {
         Some(Kind::Raise(raise)) => raise.version,
         _ => 0,

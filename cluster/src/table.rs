@@ -37,9 +37,9 @@ use std::time::Duration;
 
 use holdfast_protocol::{Group, SessionId, TunnelId};
 
-pub use accounting_outbox::Owed;
-pub use apply_result::{AddressRefusal, Effect, Refusal, Verdict};
-pub use group_balancing::Shares;
+pub use accounting_outbox::PendingRecord;
+pub use apply_result::{AddressRefusal, ApplyResult, Effect, Refusal};
+pub use group_balancing::GroupAssignment;
 pub use rendezvous::winner as preferred_owner;
 pub use shared_networks::SharedNetworks;
 pub(crate) use snapshot_image::{ImageParts, TableImage};
@@ -48,7 +48,7 @@ pub(crate) use snapshot_restore::RestoreError;
 
 use crate::extensions::Extensions;
 use crate::failure_timeout_and_lease::Timers;
-use crate::ids::{Epoch, Life, NodeId};
+use crate::ids::{Epoch, Generation, NodeId};
 use crate::records::{Prefix, SessionRow, TunnelRow};
 use vrf_addresses::{DEFAULT_VRF, VrfAddresses};
 
@@ -96,7 +96,7 @@ pub struct Table {
     unix_s: u64,
     missed_ms: u64,
     version: u32,
-    generation: u64,
+    recovery_id: u64,
     timers: Timers,
     shared_networks: SharedNetworks,
     groups: Vec<Ownership>,
@@ -130,7 +130,7 @@ impl Table {
             unix_s: 0,
             missed_ms: 0,
             version: 1,
-            generation: 0,
+            recovery_id: 0,
             timers: Timers::default(),
             shared_networks: SharedNetworks::default(),
             groups: vec![Ownership::default(); Group::COUNT],
@@ -175,13 +175,13 @@ impl Table {
 
     /// Returns the cluster generation. It starts at 0 and increases with each recovery
     /// ([`crate::replica::Survivor`]). Members of different generations never cooperate.
-    pub fn generation(&self) -> u64 {
-        self.generation
+    pub fn recovery_id(&self) -> u64 {
+        self.recovery_id
     }
 
     /// Starts a new cluster generation during recovery, as if by the log entry at `index`.
-    pub(crate) fn begin_generation(&mut self, generation: u64, index: u64) {
-        self.generation = generation;
+    pub(crate) fn begin_recovery(&mut self, recovery_id: u64, index: u64) {
+        self.recovery_id = recovery_id;
         self.skip_to(index);
     }
 
@@ -267,9 +267,9 @@ impl Table {
 
     /// Returns the generation (fencing token) that a command needs to change the tunnel. It is the one in the
     /// row, or the first of the current owner if the tunnel's group has changed owner since.
-    pub fn current_life(&self, row: &TunnelRow) -> Life {
+    pub fn current_generation(&self, row: &TunnelRow) -> Generation {
         let epoch = row.id().map_or_else(Epoch::default, |id| self.ownership(id.group()).epoch);
-        Life::new(row.life).max(Life::first_of(epoch))
+        Generation::new(row.generation).max(Generation::first_of(epoch))
     }
 
     /// The half-open tunnel of a peer.
@@ -297,12 +297,12 @@ impl Table {
     }
 
     /// Returns the pending accounting records, oldest first.
-    pub fn outbox(&self) -> impl Iterator<Item = &Arc<Owed>> {
+    pub fn outbox(&self) -> impl Iterator<Item = &Arc<PendingRecord>> {
         self.outbox.records().values()
     }
 
     /// Returns the pending accounting records from sequence number `first` on.
-    pub fn outbox_from(&self, first: u64) -> impl Iterator<Item = &Arc<Owed>> {
+    pub fn outbox_from(&self, first: u64) -> impl Iterator<Item = &Arc<PendingRecord>> {
         self.outbox.records().range(first..).map(|(_, record)| record)
     }
 
@@ -312,18 +312,18 @@ impl Table {
     }
 
     /// Returns the sequence number of the next accounting record. It is 0 if the table has never had one.
-    pub fn next_owed(&self) -> u64 {
+    pub fn next_record(&self) -> u64 {
         self.outbox.next
     }
 
     /// Returns the pending accounting record with this sequence number.
-    pub fn owed(&self, sequence: u64) -> Option<&Arc<Owed>> {
+    pub fn pending_record(&self, sequence: u64) -> Option<&Arc<PendingRecord>> {
         self.outbox.records().get(&sequence)
     }
 
     /// Returns the [`NasAttributes`](crate::records::NasAttributes) and the [`Vrf`] of a pending accounting record, or
     /// `None` if it has neither.
-    pub fn owed_extensions(&self, sequence: u64) -> Option<&Extensions> {
+    pub fn pending_extensions(&self, sequence: u64) -> Option<&Extensions> {
         self.outbox.extensions().get(&sequence)
     }
 
@@ -355,7 +355,9 @@ impl Tunnel {
     }
 
     /// All session rows with their extension lists, by ID.
-    pub fn extended_sessions(&self) -> impl Iterator<Item = (SessionId, &Arc<SessionRow>, &Extensions)> {
+    pub fn sessions_with_extensions(
+        &self,
+    ) -> impl Iterator<Item = (SessionId, &Arc<SessionRow>, &Extensions)> {
         self.sessions.iter().map(|(id, session)| (*id, &session.row, &session.extensions))
     }
 

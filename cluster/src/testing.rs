@@ -6,13 +6,13 @@ use std::net::Ipv4Addr;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use crate::commands::{
-    ChangeTunnel, CreateTunnel, ExtendedBatch, ExtendedCommand, PutSession, RemoveSession, Take, Tick,
+    ChangeTunnel, Command, CommandBatch, CreateTunnel, PutSession, RemoveSession, Take, Tick,
 };
-use crate::ids::{Epoch, Life, NodeId};
+use crate::ids::{Epoch, Generation, NodeId};
 use crate::records::{
     NcpRow, PppRow, Prefix, QueuedMessage, SessionRow, SessionState, SocketAddress, TunnelRow, TunnelState,
 };
-use crate::table::{Effect, Table, Verdict};
+use crate::table::{ApplyResult, Effect, Table};
 
 pub(crate) const IPCP: u32 = 0x8021;
 
@@ -26,8 +26,8 @@ pub(crate) struct TableFixture {
 
 /// Returns the generation (fencing token) with which tunnels start after `epoch` ownership changes of their
 /// group, as the raw number that commands and rows use.
-pub(crate) fn first_life(epoch: u32) -> u64 {
-    Life::first_of(Epoch::new(epoch)).get()
+pub(crate) fn first_generation(epoch: u32) -> u64 {
+    Generation::first_of(Epoch::new(epoch)).get()
 }
 
 /// Builds a map from (node ID, value) pairs.
@@ -61,17 +61,17 @@ impl TableFixture {
     }
 
     /// Applies one command as its own log entry, proposed by node 1.
-    pub(crate) fn run(&mut self, command: impl Into<ExtendedCommand>) -> Verdict {
+    pub(crate) fn run(&mut self, command: impl Into<Command>) -> ApplyResult {
         self.run_from(1, command)
     }
 
     /// Applies one command as its own log entry, proposed by `origin`.
-    pub(crate) fn run_from(&mut self, origin: u64, command: impl Into<ExtendedCommand>) -> Verdict {
+    pub(crate) fn run_from(&mut self, origin: u64, command: impl Into<Command>) -> ApplyResult {
         self.index += 1;
         self.effects.clear();
-        let batch = ExtendedBatch { origin, commands: vec![command.into()], ..ExtendedBatch::default() };
-        let verdicts = self.table.apply_extended(self.index, batch, &mut self.effects);
-        verdicts.into_iter().next().expect("one result per command")
+        let batch = CommandBatch { origin, commands: vec![command.into()], ..CommandBatch::default() };
+        let results = self.table.apply(self.index, batch, &mut self.effects);
+        results.into_iter().next().expect("one result per command")
     }
 
     /// Returns an empty change with the tunnel's current generation and next revision.
@@ -80,13 +80,13 @@ impl TableFixture {
         let row = self.table.tunnel(id).expect("a tunnel").row();
         ChangeTunnel {
             tunnel_id: u32::from(tunnel),
-            life: self.table.current_life(row).get(),
+            generation: self.table.current_generation(row).get(),
             revision: row.revision + 1,
             ..ChangeTunnel::default()
         }
     }
 
-    pub(crate) fn put(&mut self, tunnel: u16, row: SessionRow) -> Verdict {
+    pub(crate) fn put(&mut self, tunnel: u16, row: SessionRow) -> ApplyResult {
         self.put_replacing(tunnel, row, None)
     }
 
@@ -95,7 +95,7 @@ impl TableFixture {
         tunnel: u16,
         row: SessionRow,
         replaces: Option<(u16, u16)>,
-    ) -> Verdict {
+    ) -> ApplyResult {
         let replaces = replaces.map(|(tunnel_id, session_id)| crate::commands::SessionKey {
             tunnel_id: u32::from(tunnel_id),
             session_id: u32::from(session_id),
@@ -108,7 +108,7 @@ impl TableFixture {
         self.run(change)
     }
 
-    pub(crate) fn remove(&mut self, tunnel: u16, session: u16) -> Verdict {
+    pub(crate) fn remove(&mut self, tunnel: u16, session: u16) -> ApplyResult {
         let remove = RemoveSession { session_id: u32::from(session), terminate_cause: 1, reason: None };
         let change = ChangeTunnel { sessions: vec![remove.into()], ..self.next_change(tunnel) };
         self.run(change)
@@ -134,7 +134,7 @@ pub(crate) fn take(groups: impl IntoIterator<Item = u32>, node: u64, incarnation
 /// Returns a command by which the group's first owner (epoch 1) creates a half-open tunnel, with the same ID
 /// on both sides.
 pub(crate) fn create(id: u16) -> CreateTunnel {
-    CreateTunnel { life: first_life(1), row: Some(tunnel_row(id)) }
+    CreateTunnel { generation: first_generation(1), row: Some(tunnel_row(id)) }
 }
 
 pub(crate) fn tunnel_row(id: u16) -> TunnelRow {

@@ -345,7 +345,7 @@ enum Command {
         #[arg(long, conflicts_with = "in_turn")]
         force: bool,
         #[command(flatten)]
-        patience: cluster::wait_for_turn::LockTimeoutArgs,
+        lock_timeout: cluster::wait_for_turn::LockTimeoutArgs,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON
@@ -524,8 +524,8 @@ pub fn main(commit: &str) -> ExitCode {
         }
         Some(Command::Cluster(command)) => cluster::run(command),
         Some(Command::Reload(args)) => reload::reload(&args),
-        Some(Command::Shutdown { in_turn: true, patience, node, json, .. }) => {
-            shutdown::in_turn(&node, patience, json)
+        Some(Command::Shutdown { in_turn: true, lock_timeout, node, json, .. }) => {
+            shutdown::in_turn(&node, lock_timeout, json)
         }
         Some(Command::Shutdown { disconnect, force, node, json, .. }) => {
             shutdown::shutdown(&node, disconnect, force, json)

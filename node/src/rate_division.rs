@@ -81,7 +81,7 @@ impl Division {
         for message in step.report.iter().flat_map(UsageReport::encode) {
             for to in self.members.peers().connected() {
                 if !self.members.is_witness(to) {
-                    self.members.peers().send(to, Frame::Order(Topic::RateUsage.encode(&message)));
+                    self.members.peers().send(to, Frame::Message(Topic::RateUsage.encode(&message)));
                 }
             }
         }

@@ -59,7 +59,7 @@ fn source_address_of_requests_follows_the_current_route() {
         groups: vec!["main".into()],
         purpose: AuthOrAccounting::Accounting,
         content: RequestContent::accounting(packet),
-        patience: LONG_TIMEOUT,
+        timeout: LONG_TIMEOUT,
         wanted: None,
         lac: None,
     };

@@ -20,7 +20,6 @@ const TO_SERVER: &[u8] =
 
 /// Whether a link uses MPPE. The variants are ordered from least to most strict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Mode {
     /// CCP gets a Protocol-Reject.
     #[default]
@@ -33,7 +32,6 @@ pub enum Mode {
 
 /// The status of a link's MPPE negotiation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Status {
     /// The link is not encrypted.
     #[default]

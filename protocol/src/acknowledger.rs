@@ -13,7 +13,6 @@ use crate::v3::{AnyVersionHeader, Control, Secrets};
 
 /// A validated control message that consumes a sequence number, that is, neither a ZLB nor an ACK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Sequenced {
     /// The message's Ns.
     pub ns: u16,

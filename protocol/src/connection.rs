@@ -34,7 +34,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
-pub use event::{CallEnd, CallError, CloseReason, Event, ExtendedEvent};
+pub use event::{CallEnd, CallError, CloseReason, Event};
 pub use hello_and_timeouts::NOT_IN_TIME;
 pub use refusal::Refusal;
 pub use settings::{Peer, Settings};
@@ -74,7 +74,7 @@ pub struct Connection {
     silent_since: Duration,
     /// Whether OCRQs are reported to the application instead of being refused.
     reports_outgoing_calls: bool,
-    events: VecDeque<ExtendedEvent>,
+    events: VecDeque<Event>,
     v3: Option<Box<v3::V3State>>,
 }
 
@@ -220,25 +220,9 @@ impl Connection {
         self.silent_since = now;
     }
 
-    /// Returns the next event. Drain the events after every input. An outgoing call that has connected
-    /// appears as [`Event::CallAnswered`].
+    /// Returns the next event. Drain the events after every input.
     pub fn poll_event(&mut self) -> Option<Event> {
-        std::iter::from_fn(|| self.events.pop_front()).find_map(|event| match event {
-            ExtendedEvent::Basic(event) => Some(event),
-            ExtendedEvent::OutgoingCallConnected { local, peer, .. } => {
-                Some(Event::CallAnswered { local, peer })
-            }
-            _ => None,
-        })
-    }
-
-    /// The next event, including those of outgoing calls. Use it instead of [`Self::poll_event`].
-    pub fn poll_extended_event(&mut self) -> Option<ExtendedEvent> {
         self.events.pop_front()
-    }
-
-    fn push_event(&mut self, event: Event) {
-        self.events.push_back(ExtendedEvent::Basic(event));
     }
 
     /// Closes the tunnel and all its calls with a StopCCN.
@@ -329,7 +313,7 @@ impl Connection {
     /// Reports the tunnel as established, and sends the requests of calls that waited for it.
     fn on_established(&mut self, now: Duration) {
         self.deadline = None;
-        self.push_event(Event::Established);
+        self.events.push_back(Event::Established);
         for local in self.calls.in_state(CallState::WaitTunnel) {
             self.step_call(now, local, CallInput::TunnelOpen, CallEnd::Peer(None));
         }
@@ -353,13 +337,13 @@ impl Connection {
             State::WaitCtlReply | State::WaitCtlConn | State::Established => {
                 self.calls.clear();
                 self.deadline = Some(now + RETENTION);
-                self.push_event(Event::Closed(reason));
+                self.events.push_back(Event::Closed(reason));
             }
             State::Idle | State::Closing | State::Closed => {}
         }
         if self.is_finished() {
             self.deadline = None;
-            self.push_event(Event::Finished);
+            self.events.push_back(Event::Finished);
         }
     }
 

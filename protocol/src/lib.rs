@@ -27,8 +27,8 @@ pub use acknowledger::{Acknowledger, Sequenced};
 pub use call::{CallRole, CallSnapshot, CallState, Dial};
 pub use channel::{DropReason, Overdue, Progress, QueueFull, RewindDetector, SEND_QUEUE_MESSAGES};
 pub use connection::{
-    CallEnd, CallError, CloseReason, Connection, Event, ExtendedEvent, NOT_IN_TIME, Peer, RETENTION, Refusal,
-    Settings, Snapshot, Speeds, State, Tie, resolve_tie,
+    CallEnd, CallError, CloseReason, Connection, Event, NOT_IN_TIME, Peer, RETENTION, Refusal, Settings,
+    Snapshot, Speeds, State, Tie, resolve_tie,
 };
 pub use ids::{Group, SessionId, SessionIds, TunnelId};
 pub use secret::Secret;

@@ -306,12 +306,10 @@ fn send_csun(lns: &mut ScriptedPeer, avps: &[u8]) -> (Vec<(u16, u64, u64)>, Vec<
     let sent = lns.send_body(None, &[&body(28, &[]), avps].concat());
     assert!(only_acknowledged(&sent, lns.connection.progress().received));
     let (mut updates, mut faults) = (Vec::new(), Vec::new());
-    while let Some(event) = lns.connection.poll_extended_event() {
+    while let Some(event) = lns.connection.poll_event() {
         match event {
-            ExtendedEvent::SpeedsChanged { local, speeds } => {
-                updates.push((local.get(), speeds.tx, speeds.rx))
-            }
-            ExtendedEvent::Basic(Event::Fault(fault)) => faults.push(fault.kind),
+            Event::SpeedsChanged { local, speeds } => updates.push((local.get(), speeds.tx, speeds.rx)),
+            Event::Fault(fault) => faults.push(fault.kind),
             other => panic!("{other:?}"),
         }
     }

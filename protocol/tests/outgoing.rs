@@ -56,10 +56,7 @@ fn lac_after_ocrq() -> ScriptedPeer {
     lac.connection.report_outgoing_calls();
     lac.send(None, &Message::Ocrq(ocrq(PEER_SESSION)));
     let (peer, ocrq) = (session(PEER_SESSION), Box::new(ocrq(PEER_SESSION)));
-    assert_eq!(
-        lac.connection.poll_extended_event(),
-        Some(ExtendedEvent::OutgoingCallRequested { peer, ocrq })
-    );
+    assert_eq!(lac.connection.poll_event(), Some(Event::OutgoingCallRequested { peer, ocrq }));
     lac
 }
 
@@ -89,10 +86,7 @@ fn call_connects_despite_an_lns_restart_at_any_step() {
             lns.send(Some(LOCAL_SESSION), answer);
         }
         let (local, peer, occn) = (session(LOCAL_SESSION), session(PEER_SESSION), occn());
-        assert_eq!(
-            lns.connection.poll_extended_event(),
-            Some(ExtendedEvent::OutgoingCallConnected { local, peer, occn })
-        );
+        assert_eq!(lns.connection.poll_event(), Some(Event::OutgoingCallConnected { local, peer, occn }));
         assert_eq!(lns.connection.call(local), Some((CallState::Established, Some(peer))));
     }
 }

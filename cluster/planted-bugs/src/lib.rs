@@ -57,7 +57,7 @@ pub enum Bug {
     /// A subscriber is accepted despite an Access-Reject
     RejectIgnored,
     /// A node does not report that it lost its route to the LACs or to the core
-    LostWayUnsaid,
+    LostRouteUnreported,
     /// A node never reports its reachability as uncertain
     DoubtUnsaid,
     /// A node without a route to the core announces its routes as if it had one
@@ -69,9 +69,9 @@ pub enum Bug {
     /// A session that has panicked is not restored from its row
     PanicNotRecovered,
     /// An order from RADIUS is not sent to the node that owns the session
-    OrderNotForwarded,
+    CommandNotForwarded,
     /// After a snapshot, tunnels are restored under the life that their earlier actors have used
-    LifeReused,
+    GenerationReused,
     /// A former owner keeps encrypting with the MPPE keys that its successor reserves
     FormerOwnerEncrypts,
     /// A new owner uses the trunk for a pseudowire without waiting for the former one
@@ -142,7 +142,7 @@ impl Bug {
 
     /// Returns whether the bug shows only when a node loses its routes to the LACs or the core.
     pub fn affects_reachability(self) -> bool {
-        matches!(self, Self::LostWayUnsaid | Self::DoubtUnsaid | Self::AnnouncedRegardless)
+        matches!(self, Self::LostRouteUnreported | Self::DoubtUnsaid | Self::AnnouncedRegardless)
     }
 }
 

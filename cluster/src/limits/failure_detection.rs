@@ -45,7 +45,7 @@ pub(crate) const START_GRACE_MS: u64 = 2_000;
 
 /// Time without a quorum or leader after which a node announces its routes only as a last resort, in
 /// milliseconds.
-pub(crate) const LONELY_MS: u64 = 2_000;
+pub(crate) const NO_QUORUM_MS: u64 = 2_000;
 
 /// Default time after which a node that is out of sync with the leader stops forwarding, in seconds.
 pub const ISOLATION_LIMIT_S: u64 = 600;
@@ -57,11 +57,11 @@ pub(crate) const PROBE_OCTETS_MAX: usize = 256;
 pub(crate) const REASSIGN_RETRY_MS: u64 = 100;
 
 /// Timeout after which a proposed reassignment without a result is assumed lost, in milliseconds.
-pub(crate) const REASSIGN_PATIENCE_MS: u64 = 1_000;
+pub(crate) const REASSIGN_TIMEOUT_MS: u64 = 1_000;
 
 /// How long a leader with a full disk waits for its groups to move before it transfers the leadership, in
 /// milliseconds.
-pub(crate) const ASIDE_PATIENCE_MS: u64 = 2_000;
+pub(crate) const ASIDE_TIMEOUT_MS: u64 = 2_000;
 
 /// Interval between leadership transfer attempts of a leader whose threads stall or hang, or whose disk is
 /// full, in milliseconds.

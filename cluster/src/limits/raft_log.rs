@@ -36,7 +36,7 @@ pub const QUEUE_OCTETS_MAX: usize = 64 * 1024 * 1024;
 
 /// Timeout after which a batch sent to the leader is assumed lost, in Raft ticks (10 ms each). The proposers
 /// then resubmit their commands.
-pub(crate) const BATCH_PATIENCE_TICKS: u32 = 10;
+pub(crate) const BATCH_TIMEOUT_TICKS: u32 = 10;
 
 /// Interval of the log's background maintenance, in Raft ticks.
 pub(crate) const MAINTENANCE_TICKS: u32 = 100;

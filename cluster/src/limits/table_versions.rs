@@ -52,7 +52,7 @@ pub const TRAFFIC_FINAL_FROM: u32 = 4;
 pub(crate) const REPLACE_ANY_FROM: u32 = 4;
 
 /// First table version in which a session's row records the CoA and Disconnect requests applied to it.
-pub const ORDERS_FROM: u32 = 5;
+pub const COA_REQUESTS_FROM: u32 = 5;
 
 /// First table version that tracks the time spent without a leader; see [`crate::Table::elapsed_ms`].
 pub const ELAPSED_FROM: u32 = 6;
@@ -62,14 +62,14 @@ pub const ELAPSED_FROM: u32 = 6;
 pub(crate) const FAIR_EVICTION_FROM: u32 = 7;
 
 /// First table version with tunnel switching to other LNSs.
-pub const ONWARD_FROM: u32 = 8;
+pub const SWITCHING_FROM: u32 = 8;
 
 /// First table version with site-to-site tunnels.
 pub const SITES_FROM: u32 = 9;
 
 /// First table version with inter-node forwarding of frames from the next LNS to a LAC that requires
 /// sequencing.
-pub const NUMBERED_ONWARD_FROM: u32 = 9;
+pub const SEQUENCED_SWITCHING_FROM: u32 = 9;
 
 /// First table version in which a site-to-site session may be an outgoing call, and may share a LAC's tunnel.
 pub const OUTGOING_CALLS_FROM: u32 = 10;
@@ -91,7 +91,7 @@ pub const PASSED_DATAGRAMS_FROM: u32 = 10;
 pub const TIMERS_FROM: u32 = 10;
 
 /// First table version in which `Assign` spreads the tunnel groups evenly over the nodes
-/// ([`crate::table::Shares`]) instead of using rendezvous hashing.
+/// ([`crate::table::GroupAssignment`]) instead of using rendezvous hashing.
 pub const EVEN_SHARES_FROM: u32 = 11;
 
 /// First table version in which [`outbox_max`](super::outbox_max) is higher, and
@@ -125,7 +125,7 @@ pub const VRFS_FROM: u32 = 15;
 pub const ROUTE_TAGS_FROM: u32 = 16;
 
 /// First table version that stores [`NasAttributes`](crate::records::NasAttributes), and the
-/// [extensions of pending accounting records](crate::Table::owed_extensions).
+/// [extensions of pending accounting records](crate::Table::pending_extensions).
 pub const NAS_ATTRIBUTES_FROM: u32 = 17;
 
 /// First table version in which a session may have [`ServiceSources`](crate::records::ServiceSources).

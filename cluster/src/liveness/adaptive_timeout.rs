@@ -10,7 +10,7 @@ use super::peer::Peer;
 use super::{Health, Liveness};
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::NodeId;
-use crate::limits::{REASSIGN_PATIENCE_MS, TIMERS_HOLD_MS};
+use crate::limits::{REASSIGN_TIMEOUT_MS, TIMERS_HOLD_MS};
 
 /// Minimum duration of a round-trip measurement period. A period also needs `PERIOD_SAMPLES` samples.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -92,7 +92,7 @@ impl Liveness {
             self.tuning.needed = now;
         }
         let since = |time: Duration| now.saturating_sub(time);
-        let is_pending = |proposed| since(proposed) < Duration::from_millis(REASSIGN_PATIENCE_MS);
+        let is_pending = |proposed| since(proposed) < Duration::from_millis(REASSIGN_TIMEOUT_MS);
         if !self.is_leader() || self.tuning.proposed.is_some_and(is_pending) {
             return None;
         }

@@ -13,9 +13,9 @@ use std::time::Duration;
 use super::peer::{Peer, State};
 use super::{Health, Liveness};
 use crate::ids::NodeId;
-use crate::limits::{ASIDE_PATIENCE_MS, ASIDE_RETRY_MS};
+use crate::limits::{ASIDE_RETRY_MS, ASIDE_TIMEOUT_MS};
+use crate::reachability::{Extent, Reachability};
 use crate::table::Ownership;
-use crate::ways::{Extent, Ways};
 
 /// Lower and upper bounds on the level of service that a live member can provide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl Service {
 
     /// Derives the service level from a member's reachability and disk state. A member with a full disk can
     /// maintain its tunnels, but accepts no new calls.
-    pub fn of(reachability: Ways, full: bool) -> Self {
+    pub fn of(reachability: Reachability, full: bool) -> Self {
         let most = if full { Extent::Part } else { Extent::Whole };
         Self { surely: reachability.surely().min(most), perhaps: reachability.perhaps().min(most) }
     }
@@ -103,11 +103,11 @@ impl Liveness {
             Some(Health::Hung) => (node, Service::NONE),
             _ => (node, Service::of(reachability, limited.contains(&node))),
         };
-        self.ways().into_iter().map(service).collect()
+        self.reachability().into_iter().map(service).collect()
     }
 
     /// Picks a new leader from `voters` (sorted best first) if this leader is sick or has a full disk.
-    /// Returns `None` until this node's groups have moved or [`ASIDE_PATIENCE_MS`] has passed.
+    /// Returns `None` until this node's groups have moved or [`ASIDE_TIMEOUT_MS`] has passed.
     pub fn pass_lead_to(&mut self, now: Duration, groups: &[Ownership], voters: &[NodeId]) -> Option<NodeId> {
         if !(self.disk_full || self.health.is_sick()) || !self.is_leader() {
             self.step_down = LeaderStepDown::default();
@@ -115,7 +115,7 @@ impl Liveness {
         }
         let since = *self.step_down.since.get_or_insert(now);
         let owns = groups.iter().any(|group| group.owner == self.me);
-        let is_early = owns && now < since + Duration::from_millis(ASIDE_PATIENCE_MS);
+        let is_early = owns && now < since + Duration::from_millis(ASIDE_TIMEOUT_MS);
         let is_pending = |tried: Duration| now < tried + Duration::from_millis(ASIDE_RETRY_MS);
         if is_early || self.step_down.tried.is_some_and(is_pending) {
             return None;

@@ -20,9 +20,9 @@ use super::degraded::{Service, most_able};
 use super::stall_detection::{Health, without_sick};
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::NodeId;
-use crate::limits::{REASSIGN_PATIENCE_MS, REASSIGN_RETRY_MS, RESTART_GRACE_MS, START_GRACE_MS};
+use crate::limits::{REASSIGN_RETRY_MS, REASSIGN_TIMEOUT_MS, RESTART_GRACE_MS, START_GRACE_MS};
+use crate::reachability::Extent;
 use crate::table::Ownership;
-use crate::ways::Extent;
 
 /// The member states on which the leader may base a failover; see [`super::Liveness::judgement`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -95,7 +95,7 @@ struct FailoverAttempt {
 
 impl FailoverAttempt {
     fn retry_at(self) -> Duration {
-        let wait = if self.answered { REASSIGN_RETRY_MS } else { REASSIGN_PATIENCE_MS };
+        let wait = if self.answered { REASSIGN_RETRY_MS } else { REASSIGN_TIMEOUT_MS };
         self.proposed + Duration::from_millis(wait)
     }
 }
@@ -182,7 +182,7 @@ impl FailoverPlanner {
     }
 
     /// Records that the pending reassignment of `from`'s groups has a result.
-    pub(super) fn handle_verdict(&mut self, from: NodeId) {
+    pub(super) fn handle_result(&mut self, from: NodeId) {
         if let Some(attempt) = self.attempts.get_mut(&from) {
             attempt.answered = true;
         }

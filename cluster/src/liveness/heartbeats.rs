@@ -12,7 +12,7 @@ use crate::datagrams::datagram::Body;
 use crate::datagrams::{Datagram, Probe, ProbeAck, ReportedHealth, Standing};
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::NodeId;
-use crate::limits::{LONELY_MS, PROBE_INTERVAL_MS};
+use crate::limits::{NO_QUORUM_MS, PROBE_INTERVAL_MS};
 
 impl Liveness {
     /// Extends all members' deadlines by the time that this node's own timer is overdue, so that a local
@@ -132,7 +132,7 @@ impl Liveness {
         Ok(())
     }
 
-    /// Emits `Output::Lonely` when the leader or the quorum has been missing for too long, and when both are
+    /// Emits `Output::LacksQuorum` when the leader or the quorum has been missing for too long, and when both are
     /// back.
     pub(super) fn check_connected(&mut self, now: Duration) {
         if self.has_leader_and_quorum() {
@@ -140,10 +140,10 @@ impl Liveness {
         }
         // With long timers, an election alone takes about one timeout.
         let isolated =
-            now >= self.connected_at + Duration::from_millis(LONELY_MS).max(2 * self.timers.timeout());
+            now >= self.connected_at + Duration::from_millis(NO_QUORUM_MS).max(2 * self.timers.timeout());
         if isolated != self.isolated {
             self.isolated = isolated;
-            self.outputs.push_back(Output::Lonely(isolated));
+            self.outputs.push_back(Output::LacksQuorum(isolated));
         }
     }
 

@@ -17,7 +17,7 @@ use super::stall_detection::Health;
 use crate::datagrams::Standing;
 use crate::failure_timeout_and_lease::Timers;
 use crate::limits::START_GRACE_MS;
-use crate::ways::Ways;
+use crate::reachability::Reachability;
 
 /// A member's state, as seen by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +88,7 @@ pub(super) struct Peer {
     pub(super) acks: DuplicateFilter,
     pub(super) incarnation: u64,
     /// Whether the member has routes to the LACs and the core, as it last reported.
-    pub(super) reachability: Ways,
+    pub(super) reachability: Reachability,
     /// The member reports a full disk.
     pub(super) disk_full: bool,
     /// The member's reported health.
@@ -124,7 +124,7 @@ impl Peer {
             probes: DuplicateFilter::default(),
             acks: DuplicateFilter::default(),
             incarnation: 0,
-            reachability: Ways::default(),
+            reachability: Reachability::default(),
             disk_full: false,
             health: Health::Well,
             wanted_timeout: Duration::ZERO,
@@ -153,7 +153,7 @@ impl Peer {
         }
         self.applied = status.applied;
         self.incarnation = self.incarnation.max(status.incarnation);
-        self.reachability = Ways::from_status(status);
+        self.reachability = Reachability::from_status(status);
         self.disk_full = status.full;
         self.health = status.health().into();
         self.wanted_timeout = ms(status.wanted_timeout_ms.into());

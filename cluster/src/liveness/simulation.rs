@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::{Liveness, Members, Output, View};
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::{Epoch, NodeId};
+use crate::reachability::{Reachability, RouteState};
 use crate::table::Ownership;
-use crate::ways::{Way, Ways};
 
 /// A SplitMix64 generator. The seed determines the whole run.
 struct Random(u64);
@@ -199,7 +199,7 @@ impl SimulatedCluster {
             match output {
                 Output::Send { to, octets } => self.send(id, to.get(), octets),
                 Output::Down(node) => self.downs.push((self.now, id, node.get())),
-                Output::Back(_) | Output::Lonely(_) => {}
+                Output::Back(_) | Output::LacksQuorum(_) => {}
             }
         }
     }
@@ -443,10 +443,11 @@ fn degraded_node_keeps_its_groups_until_its_lease_expires() {
         let mut term = 1;
         for _ in 0..60 {
             let one = 1 + world.random.below(size);
-            let lacs = [Way::Lost, Way::There][world.random.below(2) as usize];
-            let core = [Way::Lost, Way::There, Way::There][world.random.below(3) as usize];
-            let reachability = Ways { lacs, core };
-            world.nodes.get_mut(&one).expect("a node").liveness.set_ways(reachability);
+            let lacs = [RouteState::Lost, RouteState::There][world.random.below(2) as usize];
+            let core =
+                [RouteState::Lost, RouteState::There, RouteState::There][world.random.below(3) as usize];
+            let reachability = Reachability { lacs, core };
+            world.nodes.get_mut(&one).expect("a node").liveness.set_reachability(reachability);
             if world.random.below(3) == 0 {
                 inject_random_event(&mut world, size, &mut term);
             }

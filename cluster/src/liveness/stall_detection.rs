@@ -14,7 +14,7 @@ use prost::Message;
 use crate::datagrams::{Datagram, ReportedHealth, datagram::Body};
 use crate::ids::NodeId;
 use crate::limits::{RECOVERY_MS, THREAD_STALL_MS};
-use crate::ways::{Extent, Ways};
+use crate::reachability::{Extent, Reachability};
 
 /// A single long pause, such as the migration of a virtual machine, adds only this much to the stall score
 /// (the decaying sum of recent stalls). A second one within [`REPEATED_STALL_WINDOW`] is added in full.
@@ -148,7 +148,6 @@ impl Monitor {
 
 /// The fields of a member's probe that show whether the member can take over from another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Report {
     /// The health of the member's threads.
     pub health: Health,
@@ -165,7 +164,7 @@ impl Report {
             return None;
         };
         let status = probe.standing.filter(|status| status.leader != 0 && status.incarnation != 0)?;
-        Some(Self { health: status.health().into(), extent: Ways::from_status(&status).surely() })
+        Some(Self { health: status.health().into(), extent: Reachability::from_status(&status).surely() })
     }
 }
 

@@ -12,13 +12,13 @@ use proptest::prelude::*;
 use prost::Message;
 
 use super::{Liveness, Members, Output, ProbeError, View};
-use crate::datagrams::WaySaid;
+use crate::datagrams::ReportedRoute;
 use crate::datagrams::{Datagram, Probe, ProbeAck, Standing, datagram::Body};
 use crate::ids::{Epoch, NodeId};
-use crate::limits::{LONELY_MS, PROBE_OCTETS_MAX};
+use crate::limits::{NO_QUORUM_MS, PROBE_OCTETS_MAX};
+use crate::reachability::{Reachability, RouteState};
 use crate::table::Ownership;
 use crate::testing::by_node;
-use crate::ways::{Way, Ways};
 
 const T0: Duration = Duration::from_secs(1_000);
 const BOOT: u64 = 77;
@@ -37,8 +37,8 @@ fn status_with_leader(leader: u64) -> Standing {
         leader,
         applied: 10,
         incarnation: 5,
-        lacs: WaySaid::There.into(),
-        core: WaySaid::There.into(),
+        lacs: ReportedRoute::There.into(),
+        core: ReportedRoute::There.into(),
         wanted_timeout_ms: 300,
         ..Standing::default()
     }
@@ -49,7 +49,7 @@ fn one_of_three(leader: u64) -> Liveness {
     let mut liveness =
         Liveness::new(NodeId::new(1), BOOT, Members::voting(NodeId::each::<Vec<_>>(1..=3)), T0);
     liveness.set_view(T0, view(leader));
-    liveness.set_ways(Ways { lacs: Way::There, core: Way::There });
+    liveness.set_reachability(Reachability { lacs: RouteState::There, core: RouteState::There });
     liveness
 }
 
@@ -69,7 +69,7 @@ fn drain(liveness: &mut Liveness) -> Vec<Output> {
 fn sent_messages(outputs: &[Output]) -> Vec<(u64, Body)> {
     let sent = outputs.iter().filter_map(|output| match output {
         Output::Send { to, octets } => Some((to.get(), Datagram::decode(octets.as_slice()).ok()?.body?)),
-        Output::Down(_) | Output::Back(_) | Output::Lonely(_) => None,
+        Output::Down(_) | Output::Back(_) | Output::LacksQuorum(_) => None,
     });
     sent.collect()
 }
@@ -245,7 +245,7 @@ fn replaced_owner_gets_a_lease_only_after_applying_the_failover() {
         }
     };
     assert_eq!(lease(&mut liveness, 50), 0, "a proposal is pending");
-    liveness.handle_verdict(NodeId::new(2), 12);
+    liveness.handle_result(NodeId::new(2), 12);
     assert_eq!(lease(&mut liveness, 11), 0);
     assert!(lease(&mut liveness, 12) > 0);
 }
@@ -268,19 +268,22 @@ fn missing_leader_or_quorum_is_reported_after_two_seconds() {
         [Output::Back(NodeId::new(2)), Output::Back(NodeId::new(3))]
     );
     liveness.set_view(at(1_000), View { leader: NodeId::NONE, ..view(0) });
-    assert_eq!(run_probe_rounds(&mut liveness, 1_000, 980 + LONELY_MS, &[2, 3], 2), []);
-    assert_eq!(run_probe_rounds(&mut liveness, 980 + LONELY_MS, 4_000, &[2, 3], 2), [Output::Lonely(true)]);
+    assert_eq!(run_probe_rounds(&mut liveness, 1_000, 980 + NO_QUORUM_MS, &[2, 3], 2), []);
+    assert_eq!(
+        run_probe_rounds(&mut liveness, 980 + NO_QUORUM_MS, 4_000, &[2, 3], 2),
+        [Output::LacksQuorum(true)]
+    );
     liveness.set_view(at(4_000), view(2));
-    assert_eq!(run_probe_rounds(&mut liveness, 4_000, 4_100, &[2, 3], 2), [Output::Lonely(false)]);
+    assert_eq!(run_probe_rounds(&mut liveness, 4_000, 4_100, &[2, 3], 2), [Output::LacksQuorum(false)]);
 }
 
 #[test]
 fn stall_does_not_delay_reporting_an_earlier_quorum_loss() {
     let mut liveness = one_of_three(2);
     run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 2);
-    assert!(!run_probe_rounds(&mut liveness, 1_000, 1_500, &[], 2).contains(&Output::Lonely(true)));
-    let after_stall = run_probe_rounds(&mut liveness, 1_500 + LONELY_MS, 1_600 + LONELY_MS, &[], 2);
-    assert_eq!(after_stall, [Output::Lonely(true)]);
+    assert!(!run_probe_rounds(&mut liveness, 1_000, 1_500, &[], 2).contains(&Output::LacksQuorum(true)));
+    let after_stall = run_probe_rounds(&mut liveness, 1_500 + NO_QUORUM_MS, 1_600 + NO_QUORUM_MS, &[], 2);
+    assert_eq!(after_stall, [Output::LacksQuorum(true)]);
 }
 
 #[test]
@@ -340,14 +343,14 @@ proptest! {
         lease_ms in any::<u32>(),
         wait in 0u64..100_000,
         leader in 1u64..4,
-        [wayless, way_in_doubt, full] in any::<[bool; 3]>(),
+        [lacks_route, route_in_doubt, full] in any::<[bool; 3]>(),
         [lacs, core] in any::<[i32; 2]>(),
     ) {
         let mut liveness = one_of_three(leader);
         liveness.handle_timeout(T0);
         let _ = liveness.handle_message(at(wait), NodeId::new(2), &octets);
         let [sequence, boot, term, applied, incarnation, other_support_ms] = numbers;
-        let wild = Standing { term, leader, applied, incarnation, wayless, way_in_doubt, full, horizon: applied, lacs, core, health: lacs, wanted_timeout_ms: applied as u32 };
+        let wild = Standing { term, leader, applied, incarnation, lacks_route, route_in_doubt, full, horizon: applied, lacs, core, health: lacs, wanted_timeout_ms: applied as u32 };
         for standing in [wild, status_with_leader(leader)] {
             let standing = Some(standing);
             deliver_message(&mut liveness, at(wait), 2, Body::Probe(Probe { sequence, boot, standing }));

@@ -12,8 +12,8 @@ use std::collections::{HashMap, VecDeque};
 
 use prost::Message;
 
-use crate::commands::extended_command::Kind;
-use crate::commands::{ChangeTunnel, ExtendedCommand};
+use crate::commands::command::Kind;
+use crate::commands::{ChangeTunnel, Command};
 use crate::ids::tunnel_id;
 use crate::limits::{
     BATCH_COMMANDS_MAX, BATCH_OCTETS_MAX, COMMAND_OCTETS_MAX, QUEUE_COMMANDS_MAX, QUEUE_OCTETS_MAX,
@@ -41,7 +41,7 @@ pub enum ProposeError {
 /// The queue of commands waiting to be proposed. `T` identifies the receiver of each result.
 #[derive(Debug)]
 pub(super) struct CommandQueue<T> {
-    waiting: VecDeque<(T, ExtendedCommand, CommandCost)>,
+    waiting: VecDeque<(T, Command, CommandCost)>,
     octets: usize,
     weight: usize,
     /// The queued tunnel changes, each with whether it is in the urgent part of the queue ([`Self::ahead`]).
@@ -84,7 +84,7 @@ impl<T> Default for CommandQueue<T> {
 
 impl<T> CommandQueue<T> {
     /// Queues a command. An urgent command may overtake others.
-    pub(super) fn push(&mut self, token: T, command: ExtendedCommand) -> Result<(), ProposeError> {
+    pub(super) fn push(&mut self, token: T, command: Command) -> Result<(), ProposeError> {
         self.push_weighted(token, command, 1)
     }
 
@@ -92,7 +92,7 @@ impl<T> CommandQueue<T> {
     pub(super) fn push_weighted(
         &mut self,
         token: T,
-        command: ExtendedCommand,
+        command: Command,
         weight: usize,
     ) -> Result<(), ProposeError> {
         let octets = command.encoded_len();
@@ -122,7 +122,7 @@ impl<T> CommandQueue<T> {
 
     /// Returns whether a command may overtake others. A change never overtakes an earlier change of its
     /// tunnel.
-    fn is_urgent(&self, command: &ExtendedCommand) -> bool {
+    fn is_urgent(&self, command: &Command) -> bool {
         match &command.kind {
             Some(Kind::Assign(_) | Kind::Tick(_) | Kind::SetTimers(_)) => true,
             // These commands affect only accounting records that are already in the table.
@@ -130,7 +130,7 @@ impl<T> CommandQueue<T> {
             Some(Kind::ChangeTunnel(change)) => {
                 let earlier = ResubmissionKey::Change {
                     tunnel: change.tunnel_id,
-                    generation: change.life,
+                    generation: change.generation,
                     revision: change.revision.wrapping_sub(1),
                 };
                 change.sessions.is_empty()
@@ -142,12 +142,12 @@ impl<T> CommandQueue<T> {
     }
 
     /// Removes as many commands from the front as fit into one log entry.
-    pub(super) fn take(&mut self) -> (Vec<T>, Vec<ExtendedCommand>) {
+    pub(super) fn take(&mut self) -> (Vec<T>, Vec<Command>) {
         self.take_first(self.waiting.len())
     }
 
     /// Removes as many commands from the urgent part of the queue as fit into one log entry.
-    pub(super) fn take_urgent(&mut self) -> (Vec<T>, Vec<ExtendedCommand>) {
+    pub(super) fn take_urgent(&mut self) -> (Vec<T>, Vec<Command>) {
         self.take_first(self.ahead)
     }
 
@@ -156,13 +156,13 @@ impl<T> CommandQueue<T> {
     }
 
     /// Empties the queue.
-    pub(super) fn take_all(&mut self) -> Vec<(T, ExtendedCommand)> {
+    pub(super) fn take_all(&mut self) -> Vec<(T, Command)> {
         let empty = Self { capacity: self.capacity, ..Self::default() };
         let waiting = std::mem::replace(self, empty).waiting;
         waiting.into_iter().map(|(token, command, _)| (token, command)).collect()
     }
 
-    fn take_first(&mut self, count: usize) -> (Vec<T>, Vec<ExtendedCommand>) {
+    fn take_first(&mut self, count: usize) -> (Vec<T>, Vec<Command>) {
         let most = count.min(self.capacity);
         let (mut tokens, mut commands) = (Vec::with_capacity(most), Vec::with_capacity(most));
         let (mut space, mut weight) = (BATCH_OCTETS_MAX, 0);
@@ -191,7 +191,7 @@ impl<T> CommandQueue<T> {
     }
 
     /// Returns the commands from `take` to the front of the queue.
-    pub(super) fn put_back(&mut self, tokens: Vec<T>, commands: Vec<ExtendedCommand>) {
+    pub(super) fn put_back(&mut self, tokens: Vec<T>, commands: Vec<Command>) {
         self.ahead += commands.len();
         for (token, command) in tokens.into_iter().zip(commands).rev() {
             let octets = command.encoded_len();
@@ -212,7 +212,7 @@ impl<T> CommandQueue<T> {
 }
 
 /// Estimates the cost of applying a command. An ordinary command has weight 1.
-pub(super) fn weight(table: &Table, command: &ExtendedCommand) -> usize {
+pub(super) fn weight(table: &Table, command: &Command) -> usize {
     1 + match &command.kind {
         Some(Kind::ChangeTunnel(change)) => sessions_closed(table, change).unwrap_or(0),
         Some(Kind::Acknowledge(acknowledge)) => acknowledge.sequences.len() / RECORDS_PER_WEIGHT,
@@ -230,15 +230,15 @@ fn sessions_closed(table: &Table, change: &ChangeTunnel) -> Option<usize> {
     Some(table.tunnel(tunnel_id(change.tunnel_id)?)?.session_count())
 }
 
-fn change_key(command: &ExtendedCommand) -> Option<ResubmissionKey> {
+fn change_key(command: &Command) -> Option<ResubmissionKey> {
     match &command.kind {
         Some(Kind::ChangeTunnel(change)) => Some(ResubmissionKey::Change {
             tunnel: change.tunnel_id,
-            generation: change.life,
+            generation: change.generation,
             revision: change.revision,
         }),
         Some(Kind::RemoveTunnel(removal)) => {
-            Some(ResubmissionKey::Removal { tunnel: removal.tunnel_id, generation: removal.life })
+            Some(ResubmissionKey::Removal { tunnel: removal.tunnel_id, generation: removal.generation })
         }
         _ => None,
     }
@@ -273,12 +273,7 @@ mod tests {
     #[test]
     fn duplicate_change_is_rejected_only_while_the_original_is_queued() {
         let change = |generation, revision| {
-            ExtendedCommand::from(ChangeTunnel {
-                tunnel_id: 7,
-                life: generation,
-                revision,
-                ..ChangeTunnel::default()
-            })
+            Command::from(ChangeTunnel { tunnel_id: 7, generation, revision, ..ChangeTunnel::default() })
         };
         let mut batcher = CommandQueue::default();
         batcher.push(1, change(1, 1)).expect("room");
@@ -308,7 +303,7 @@ mod tests {
     #[test]
     fn hello_overtakes_a_backlog_but_not_changes_of_its_own_tunnel() {
         let change = |tunnel_id, revision, update| {
-            ExtendedCommand::from(ChangeTunnel { tunnel_id, revision, update, ..ChangeTunnel::default() })
+            Command::from(ChangeTunnel { tunnel_id, revision, update, ..ChangeTunnel::default() })
         };
         let mut batcher = CommandQueue::default();
         for tunnel in 1..=2_000 {
@@ -347,7 +342,10 @@ mod tests {
         let mut batcher = CommandQueue::default();
         for expected in [Ok(()), Err(ProposeError::Repeated)] {
             for tunnel_id in 1..=2_000 {
-                assert_eq!(batcher.push(tunnel_id, RemoveTunnel { tunnel_id, life: 1 }.into()), expected);
+                assert_eq!(
+                    batcher.push(tunnel_id, RemoveTunnel { tunnel_id, generation: 1 }.into()),
+                    expected
+                );
             }
         }
         batcher.push(9_001, Finalize::default().into()).expect("room");

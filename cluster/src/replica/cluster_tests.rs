@@ -4,9 +4,9 @@ use std::assert_matches;
 
 use super::test_cluster::TestCluster;
 use super::{MemberChange, Members, MembersError, TransferError};
-use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, Move};
+use crate::commands::{ChangeTunnel, Command, ExtensionChange, Move};
 use crate::ids::NodeId;
-use crate::testing::{create, first_life, take};
+use crate::testing::{create, first_generation, take};
 
 const FAULT_SEEDS: [u64; 4] = [1, 2, 3, 4];
 
@@ -90,7 +90,12 @@ fn changes_lost_with_the_leader_are_resubmitted_in_order() {
     net.kill(1);
     // Some changes are sent to the dead leader, and the last ones are still queued at the election.
     for revision in 2..=40 {
-        let change = ChangeTunnel { tunnel_id: 1, life: first_life(1), revision, ..ChangeTunnel::default() };
+        let change = ChangeTunnel {
+            tunnel_id: 1,
+            generation: first_generation(1),
+            revision,
+            ..ChangeTunnel::default()
+        };
         net.node(3).propose(100 + revision, change.into()).expect("room");
         net.run(10);
     }
@@ -136,16 +141,16 @@ fn cluster_survives_leader_crash_and_old_leader_gets_a_snapshot() {
 #[test]
 fn extensions_need_their_table_version_and_survive_a_snapshot() {
     let entry = ExtensionChange::set_encoded(9_000, true, vec![7]);
-    let command = ExtendedCommand::from(create(1)).with_extensions(vec![entry]);
+    let command = Command::from(create(1)).with_extensions(vec![entry]);
     let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.node(1).propose_extended(1, command.clone()).expect("room");
+    net.node(1).propose(1, command.clone()).expect("room");
     assert_eq!(net.node(1).waiting(), 0);
-    assert_matches!(net.node(1).poll_output(), Some(crate::Output::Verdict { token: 1, verdict }) if !verdict.is_accepted());
+    assert_matches!(net.node(1).poll_output(), Some(crate::Output::Applied { token: 1, result }) if !result.is_accepted());
 
     net.run_until("the newest version", |net| net.all_use_version(crate::limits::COMMAND_VERSION));
     net.kill(3);
     create_tunnels(&mut net, 1, 2..3);
-    net.node(1).propose_extended(3, command).expect("room");
+    net.node(1).propose(3, command).expect("room");
     create_tunnels(&mut net, 1, 0x0301..0x0341);
     net.start(3, &[1, 2, 3]);
     net.run_until("the whole table", |net| net.has_received_snapshot(3));

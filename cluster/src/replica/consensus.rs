@@ -5,7 +5,7 @@
 use std::fmt::Debug;
 
 use super::ReplicaError;
-use super::cluster_generation::Lineage;
+use super::lineage::Lineage;
 use super::members::{MemberChange, Members, MembersError, Progress, TransferError};
 use crate::ids::NodeId;
 use crate::log::LogStore;
@@ -122,10 +122,7 @@ pub trait Consensus: Debug + Send {
 
     /// Returns the log store, for maintenance.
     fn log_mut(&mut self) -> &mut dyn LogStore;
-}
 
-/// What the replica needs beyond [`Consensus`], which is public and therefore cannot gain methods.
-pub(super) trait ExtendedConsensus: Consensus {
     /// Starts or stops deferring the messages that would add entries to the local log.
     fn defer_entries(&mut self, defers: bool) -> Result<(), ReplicaError>;
 

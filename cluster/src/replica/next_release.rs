@@ -4,15 +4,12 @@
 //! It follows the rule for every new field: the field is written only after the table has reached the version
 //! that introduces it. An older binary drops unknown fields, so the nodes' rows would otherwise differ.
 
-use crate::commands::extended_command::Kind;
-use crate::commands::{ExtendedCommand, session_change};
+use crate::commands::command::Kind;
+use crate::commands::{Command, session_change};
 use crate::limits::COMMAND_VERSION;
 
 /// Sets the new field in the commands' rows, once the table version shows that every member supports it.
-pub(super) fn set_next_release_field(
-    table_version: u32,
-    mut commands: Vec<ExtendedCommand>,
-) -> Vec<ExtendedCommand> {
+pub(super) fn set_next_release_field(table_version: u32, mut commands: Vec<Command>) -> Vec<Command> {
     if table_version < COMMAND_VERSION {
         return commands;
     }

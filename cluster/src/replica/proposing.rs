@@ -3,14 +3,14 @@
 use prost::Message;
 
 use super::{Leadership, Output, Replica, batcher};
-use crate::commands::extended_command::Kind;
-use crate::commands::{ExtendedBatch, ExtendedCommand};
-use crate::limits::{BATCH_MEMORY_TICKS, BATCH_PATIENCE_TICKS, BATCHES_UNJUDGED_MAX};
+use crate::commands::command::Kind;
+use crate::commands::{Command, CommandBatch};
+use crate::limits::{BATCH_MEMORY_TICKS, BATCH_TIMEOUT_TICKS, BATCHES_UNJUDGED_MAX};
 
 /// Ticks of 10 ms between a batch and an extra one with urgent commands.
 const EXTRA_BATCH_TICKS: u32 = 5;
 /// Ticks of 10 ms for which a `Move` may wait for a leader. It is then reported as unanswered.
-const MOVE_PATIENCE_TICKS: u32 = 200;
+const MOVE_TIMEOUT_TICKS: u32 = 200;
 
 /// A proposed batch that has not been applied yet.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(super) struct InFlightBatch {
     pub(super) sequence: u64,
     pub(super) tokens: Vec<Option<u64>>,
     /// Emptied when the commands are resubmitted after an election.
-    commands: Vec<ExtendedCommand>,
+    commands: Vec<Command>,
     /// The log entry, and the table version in it.
     encoded: Vec<u8>,
     version: u32,
@@ -52,7 +52,7 @@ impl Replica {
     /// while committed entries wait to be applied, because it may be among them.
     fn is_overdue(&self, batch: &InFlightBatch) -> bool {
         let Leadership { term, is_self, .. } = self.leadership();
-        batch.ticks > BATCH_PATIENCE_TICKS && !(is_self && batch.term == term) && self.unapplied.is_empty()
+        batch.ticks > BATCH_TIMEOUT_TICKS && !(is_self && batch.term == term) && self.unapplied.is_empty()
     }
 
     pub(super) fn propose_batch(&mut self) {
@@ -70,7 +70,7 @@ impl Replica {
         self.sequence += 1;
         #[cfg(holdfast_next)]
         let commands = super::next_release::set_next_release_field(self.table.version(), commands);
-        let batch = ExtendedBatch {
+        let batch = CommandBatch {
             version: self.table.version(),
             origin: self.config.node_id.get(),
             boot: self.config.boot,
@@ -95,10 +95,10 @@ impl Replica {
     }
 
     /// Returns the batch from which this node has encoded a log entry, which saves decoding that entry.
-    pub(super) fn take_own_batch(&mut self, entry: &[u8]) -> Option<ExtendedBatch> {
+    pub(super) fn take_own_batch(&mut self, entry: &[u8]) -> Option<CommandBatch> {
         let mut batches = self.in_flight.iter_mut();
         let own = batches.find(|batch| !batch.commands.is_empty() && batch.encoded == entry)?;
-        Some(ExtendedBatch {
+        Some(CommandBatch {
             version: own.version,
             origin: self.config.node_id.get(),
             boot: self.config.boot,
@@ -132,7 +132,7 @@ impl Replica {
     /// was told that it failed, and its target may have been drained or removed since.
     pub(super) fn expire_moves(&mut self) {
         self.leaderless_ticks = if self.consensus.can_propose() { 0 } else { self.leaderless_ticks + 1 };
-        if self.leaderless_ticks < MOVE_PATIENCE_TICKS {
+        if self.leaderless_ticks < MOVE_TIMEOUT_TICKS {
             return;
         }
         self.leaderless_ticks = 0;
@@ -144,7 +144,7 @@ impl Replica {
         self.requeue(others);
     }
 
-    fn requeue(&mut self, commands: Vec<(Option<u64>, ExtendedCommand)>) {
+    fn requeue(&mut self, commands: Vec<(Option<u64>, Command)>) {
         for (token, command) in commands {
             let weight = batcher::weight(&self.table, &command);
             if self.batcher.push_weighted(token, command, weight).is_err() {
@@ -158,10 +158,10 @@ impl Replica {
     fn drop_stale_assigns(
         &mut self,
         tokens: Vec<Option<u64>>,
-        commands: Vec<ExtendedCommand>,
-    ) -> (Vec<Option<u64>>, Vec<ExtendedCommand>) {
+        commands: Vec<Command>,
+    ) -> (Vec<Option<u64>>, Vec<Command>) {
         let Leadership { term, is_self, .. } = self.leadership();
-        let stands = |command: &ExtendedCommand| match &command.kind {
+        let stands = |command: &Command| match &command.kind {
             Some(Kind::Assign(assign)) => assign.term == 0 || (is_self && assign.term == term),
             _ => true,
         };

@@ -18,8 +18,8 @@ use prost::Message as _;
 use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 use raft::{INVALID_ID, ProgressState, RawNode, StateRole};
 
-use super::cluster_generation::{Lineage, is_fresh};
-use super::consensus::{Committed, Consensus, ExtendedConsensus, Leadership, Transport};
+use super::consensus::{Committed, Consensus, Leadership, Transport};
+use super::lineage::{Lineage, is_fresh};
 use super::members::{self, MemberChange, Members, MembersError, Progress, TransferError};
 use super::raft_storage::RaftStorage;
 use super::snapshot_transfer::{SnapshotReceiver, SnapshotSender};
@@ -47,7 +47,7 @@ pub(super) struct RaftGroup {
     /// The index of the entry or snapshot that `members` comes from.
     members_index: u64,
     /// The cluster generation stored in the table. Each recovery without a quorum starts a new one.
-    generation: u64,
+    recovery_id: u64,
     election_ticks: usize,
     dropped: u64,
     reads: ReadRequests,
@@ -75,7 +75,7 @@ impl RaftGroup {
         config: &ReplicaConfig,
         log: Box<dyn LogStore>,
         transport: Box<dyn Transport>,
-        generation: u64,
+        recovery_id: u64,
         committed: &mut Vec<Committed>,
     ) -> Result<Self, ReplicaError> {
         let SnapshotMeta { index: applied, members, .. } = log.snapshot().clone();
@@ -85,7 +85,7 @@ impl RaftGroup {
             transport,
             members,
             members_index: applied,
-            generation,
+            recovery_id,
             election_ticks: 0,
             dropped: 0,
             reads: ReadRequests::new(config),
@@ -215,7 +215,7 @@ impl RaftGroup {
             .ok_or(RestoreError::Inconsistent("its index differs from the index in the Raft message"))?;
         self.members = meta.members.clone();
         self.members_index = meta.index;
-        self.generation = table.generation();
+        self.recovery_id = table.recovery_id();
         self.update_election_timeout();
         self.node.mut_store().log.install_snapshot(meta, table.image())?;
         committed.push(Committed::Table(table));
@@ -301,12 +301,12 @@ impl Consensus for RaftGroup {
     }
 
     fn receive(&mut self, message: &[u8]) -> Result<(), ReplicaError> {
-        let Ok(Envelope { from, version, generation, fresh, kind: Some(kind) }) = Envelope::decode(message)
+        let Ok(Envelope { from, version, recovery_id, fresh, kind: Some(kind) }) = Envelope::decode(message)
         else {
             self.dropped += 1;
             return Ok(());
         };
-        let theirs = Lineage { generation, fresh };
+        let theirs = Lineage { recovery_id, fresh };
         if !self.lineage().goes_with(theirs) {
             self.dropped += 1;
             return Ok(());
@@ -362,7 +362,7 @@ impl Consensus for RaftGroup {
     }
 
     fn lineage(&self) -> Lineage {
-        Lineage { generation: self.generation, fresh: is_fresh(self.node.store().log.as_ref()) }
+        Lineage { recovery_id: self.recovery_id, fresh: is_fresh(self.node.store().log.as_ref()) }
     }
 
     fn propose_members(&mut self, changes: &[MemberChange]) -> Result<(), MembersError> {
@@ -464,9 +464,7 @@ impl Consensus for RaftGroup {
     fn log_mut(&mut self) -> &mut dyn LogStore {
         &mut *self.node.mut_store().log
     }
-}
 
-impl ExtendedConsensus for RaftGroup {
     fn defer_entries(&mut self, defers: bool) -> Result<(), ReplicaError> {
         if defers {
             self.deferred.get_or_insert_default();

@@ -9,7 +9,7 @@
 //! still counts.
 //!
 //! The result is one snapshot after the last entry, with a higher term and a higher generation
-//! ([`super::cluster_generation`]). A single rename makes it replace the log, so a crash leaves either the old cluster
+//! ([`super::lineage`]). A single rename makes it replace the log, so a crash leaves either the old cluster
 //! or the new one.
 
 use std::collections::BTreeSet;
@@ -205,7 +205,7 @@ impl<L: LogStore> Survivor<L> {
     /// generation's lower 32 bits. Nodes that are recovered separately need different values, and the node
     /// with the highest supersedes the others.
     pub fn begin_alone(mut self, mark: u32) -> Result<u64, RecoverError> {
-        let generation = (((self.table.generation() >> 32) + 1) << 32) | u64::from(mark);
+        let recovery_id = (((self.table.recovery_id() >> 32) + 1) << 32) | u64::from(mark);
         let mut hard_state = self.log.hard_state();
         hard_state.term += 1;
         hard_state.vote = 0;
@@ -216,19 +216,19 @@ impl<L: LogStore> Survivor<L> {
         if self.may_lack_changes() {
             self.table.end_mppe_sessions(CAUSE_KEYS_OUTDATED);
         }
-        self.table.begin_generation(generation, index);
+        self.table.begin_recovery(recovery_id, index);
         let members = ConfState { voters: vec![self.node.get()], ..ConfState::default() };
         let meta = SnapshotMeta { index, term: hard_state.term, members };
         self.log.install_snapshot(meta, self.table.image())?;
         self.log.sync()?;
-        Ok(generation)
+        Ok(recovery_id)
     }
 }
 
 fn apply(Entry { index, data, .. }: Entry, table: &mut Table) -> Result<(), ReplicaError> {
     match data.is_empty() {
         true => table.skip_to(index),
-        false => _ = table.apply_extended(index, decode_batch(index, &data)?, &mut Vec::new()),
+        false => _ = table.apply(index, decode_batch(index, &data)?, &mut Vec::new()),
     }
     Ok(())
 }

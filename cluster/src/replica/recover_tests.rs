@@ -52,18 +52,18 @@ fn recovered_node_commits_its_whole_log_and_becomes_leader() {
         ((5, 2), NodeId::each::<Vec<_>>([1, 2, 3]).as_slice())
     );
     assert_eq!(found.table().tunnel_count(), 1, "possibly committed entries are treated as committed");
-    let generation = found.begin_alone(9).expect("recovered");
-    assert_eq!(generation, 1 << 32 | 9);
+    let recovery_id = found.begin_alone(9).expect("recovered");
+    assert_eq!(recovery_id, 1 << 32 | 9);
 
     let log = DiskLog::open_with(dir.path(), small_segments()).expect("opens again");
-    assert_eq!(Lineage::of(&log, true).expect("reads").generation, generation);
+    assert_eq!(Lineage::of(&log, true).expect("reads").recovery_id, recovery_id);
     let config = ReplicaConfig { node_id: NodeId::new(1), members: NodeId::each([1, 2, 3]), boot: 2 };
     let (mut replica, _) = Replica::open_with(config, log, NoTransport).expect("starts");
     replica.advance().expect("no fatal error");
     let leadership = replica.leadership();
     assert!(leadership.is_self && leadership.term > 6, "{leadership:?}");
     assert_eq!(replica.members().voters, [NodeId::new(1)]);
-    assert_eq!((replica.table().tunnel_count(), replica.table().generation()), (1, generation));
+    assert_eq!((replica.table().tunnel_count(), replica.table().recovery_id()), (1, recovery_id));
     replica.tick(Duration::ZERO, Duration::ZERO).expect("ticks");
     drop(replica);
     assert_matches!(survivor(dir.path()), Err(RecoverError::Alone(node)) if node == NodeId::new(1));
@@ -118,7 +118,7 @@ fn joint_configuration_needs_both_majorities() {
 #[test]
 fn messages_of_another_generation_are_dropped() {
     use super::test_cluster::messages_dropped_by;
-    let of = |generation, fresh| Lineage { generation, fresh };
+    let of = |recovery_id, fresh| Lineage { recovery_id, fresh };
     assert_eq!(messages_dropped_by(&[1, 2, 3], of(0, false)), 0);
     assert_eq!(messages_dropped_by(&[1, 2, 3], of(7, false)), 1);
     assert_eq!(messages_dropped_by(&[1, 2, 3], of(0, true)), 0);

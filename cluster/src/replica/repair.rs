@@ -3,11 +3,11 @@
 use holdfast_protocol::TunnelId;
 
 use super::{RecoverError, decode_batch};
-use crate::commands::extended_command::Kind;
+use crate::commands::command::Kind;
 use crate::commands::{ChangeTunnel, CommandBatch, RemoveTunnel, TunnelUpdate};
 use crate::panics::{self, Panic};
 use crate::records::TunnelState;
-use crate::table::{Table, Verdict};
+use crate::table::{ApplyResult, Table};
 
 /// Acct-Terminate-Cause "Admin Reset" (RFC 2866 §5.10).
 const CAUSE_ADMIN_RESET: u32 = 6;
@@ -15,7 +15,6 @@ const CAUSE_ADMIN_RESET: u32 = 6;
 /// The log entries and tunnels that [`super::Survivor::read_repaired`] discards. The default discards
 /// nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Repair {
     /// The index of the first log entry to discard.
     pub before: Option<u64>,
@@ -25,7 +24,6 @@ pub struct Repair {
 
 /// Why a log cannot be recovered as requested.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RepairError {
     /// The recovery failed for a reason unrelated to the repair.
     #[error(transparent)]
@@ -100,10 +98,10 @@ pub(super) fn tunnels_created_by(index: u64, entry: &[u8]) -> impl Iterator<Item
 /// usual rules.
 pub(super) fn drop_tunnel(table: &mut Table, tunnel: TunnelId) -> Result<(), RepairError> {
     let row = table.tunnel(tunnel).ok_or(RepairError::NoTunnel(tunnel))?.row();
-    let (tunnel_id, generation) = (row.tunnel_id, table.current_life(row).get());
+    let (tunnel_id, generation) = (row.tunnel_id, table.current_generation(row).get());
     let close = ChangeTunnel {
         tunnel_id,
-        life: generation,
+        generation,
         revision: row.revision + 1,
         update: Some(TunnelUpdate {
             state: Some(TunnelState::Closed.into()),
@@ -115,14 +113,14 @@ pub(super) fn drop_tunnel(table: &mut Table, tunnel: TunnelId) -> Result<(), Rep
     };
     let batch = CommandBatch {
         origin: table.ownership(tunnel.group()).owner.get(),
-        commands: vec![close.into(), RemoveTunnel { tunnel_id, life: generation }.into()],
+        commands: vec![close.into(), RemoveTunnel { tunnel_id, generation }.into()],
         ..CommandBatch::default()
     };
     let failed = |reason| RepairError::Undroppable { tunnel, reason };
-    let verdicts = panics::catch(|| table.apply(table.applied(), batch, &mut Vec::new()))
+    let results = panics::catch(|| table.apply(table.applied(), batch, &mut Vec::new()))
         .map_err(|panic| failed(panic.message))?;
-    verdicts.into_iter().try_for_each(|verdict| match verdict {
-        Verdict::Accepted { .. } => Ok(()),
-        Verdict::Refused(refusal) => Err(failed(refusal.to_string())),
+    results.into_iter().try_for_each(|result| match result {
+        ApplyResult::Accepted { .. } => Ok(()),
+        ApplyResult::Refused(refusal) => Err(failed(refusal.to_string())),
     })
 }

@@ -9,7 +9,6 @@ use crate::limits::FIRST_VERSION;
 
 /// How far a leader raises the table version automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum VersionCeiling {
     /// As far as all members allow.
     #[default]

@@ -301,7 +301,7 @@ impl TestCluster {
             }
             while let Some(output) = node.poll_output() {
                 match output {
-                    Output::Verdict { token, verdict } if verdict.is_accepted() => {
+                    Output::Applied { token, result } if result.is_accepted() => {
                         self.accepted.insert(token);
                     }
                     Output::Unanswered { token } => {
@@ -437,7 +437,7 @@ pub(super) fn messages_dropped_by(members: &[u64], sender: super::Lineage) -> u6
     let envelope = crate::peer::Envelope {
         from: 2,
         version: crate::limits::COMMAND_VERSION,
-        generation: sender.generation,
+        recovery_id: sender.recovery_id,
         fresh: sender.fresh,
         kind: Some(crate::peer::envelope::Kind::Raft(question.encode_to_vec())),
     };

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use super::{MemberChange, Output, Replica, ReplicaConfig};
 use crate::ids::{Epoch, NodeId};
 use crate::log::{DiskLog, DiskLogOptions, LogStore, MemoryLog};
-use crate::table::{Effect, Verdict};
+use crate::table::{ApplyResult, Effect};
 use crate::testing::{address, create, open, take};
 
 fn single(boot: u64, log: impl LogStore + 'static) -> Replica {
@@ -19,12 +19,12 @@ fn drain(replica: &mut Replica) -> Vec<Output> {
     std::iter::from_fn(|| replica.poll_output()).collect()
 }
 
-fn verdicts(outputs: &[Output]) -> Vec<(u64, bool)> {
-    let verdict = |output: &Output| match output {
-        Output::Verdict { token, verdict } => Some((*token, verdict.is_accepted())),
+fn results(outputs: &[Output]) -> Vec<(u64, bool)> {
+    let result = |output: &Output| match output {
+        Output::Applied { token, result } => Some((*token, result.is_accepted())),
         _ => None,
     };
-    outputs.iter().filter_map(verdict).collect()
+    outputs.iter().filter_map(result).collect()
 }
 
 #[test]
@@ -37,8 +37,8 @@ fn standalone_node_returns_results_immediately_and_in_order() {
     replica.propose(9, create(0x0000).into()).expect("room");
     replica.advance().expect("advances");
     let outputs = drain(&mut replica);
-    assert_eq!(verdicts(&outputs), [(7, true), (8, true), (9, false)]);
-    let first_verdict = outputs.iter().position(|output| matches!(output, Output::Verdict { .. }));
+    assert_eq!(results(&outputs), [(7, true), (8, true), (9, false)]);
+    let first_verdict = outputs.iter().position(|output| matches!(output, Output::Applied { .. }));
     let last_effect = outputs.iter().rposition(|output| matches!(output, Output::Effect(_)));
     assert!(last_effect < first_verdict, "effects are emitted before results");
 }
@@ -51,10 +51,10 @@ fn each_advance_call_proposes_one_batch() {
         replica.propose(token, take([0], 1, 1).into()).expect("room");
     }
     replica.advance().expect("advances");
-    assert_eq!(verdicts(&drain(&mut replica)).len() as u64, count - 1);
+    assert_eq!(results(&drain(&mut replica)).len() as u64, count - 1);
     assert!(replica.has_work());
     replica.advance().expect("advances");
-    assert_eq!(verdicts(&drain(&mut replica)), [(count - 1, true)]);
+    assert_eq!(results(&drain(&mut replica)), [(count - 1, true)]);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn only_urgent_commands_are_proposed_while_entries_wait_to_be_applied() {
         replica.exchange().expect("exchanges");
     }
     while replica.apply_next().expect("applies") {}
-    let tokens: Vec<_> = verdicts(&drain(&mut replica)).into_iter().map(|(token, _)| token).collect();
+    let tokens: Vec<_> = results(&drain(&mut replica)).into_iter().map(|(token, _)| token).collect();
     assert_eq!(tokens, [0, 1, 2, 3, 4, 5, 6, 7, 99]);
     assert!(replica.has_work());
 }
@@ -148,7 +148,7 @@ fn restarts_keep_the_table() {
             for index in 0..40u16 {
                 let id = (boot as u16) << 8 | index;
                 let mut create = create(id.max(1));
-                create.life = crate::testing::first_life(boot as u32);
+                create.generation = crate::testing::first_generation(boot as u32);
                 replica.propose(u64::from(index), create.into()).expect("room");
                 replica.advance().expect("advances");
             }
@@ -162,7 +162,7 @@ fn restarts_keep_the_table() {
             outputs.extend(drain(&mut replica));
         }
         snapshots += count_snapshots(&outputs);
-        assert_eq!(verdicts(&outputs), verdicts(&drain(&mut steady)));
+        assert_eq!(results(&outputs), results(&drain(&mut steady)));
         let mut steady_table = steady.table().clone();
         // Each restart adds an internal Raft entry.
         steady_table.skip_to(replica.table().applied());
@@ -181,7 +181,7 @@ fn sessions_survive_in_snapshot_and_log() {
     let put = crate::commands::PutSession { row: Some(open(1, "ann", address(1))), replaces: None };
     let change = crate::commands::ChangeTunnel {
         tunnel_id: 0x0301,
-        life: crate::testing::first_life(1),
+        generation: crate::testing::first_generation(1),
         revision: 2,
         update: Some(update),
         sessions: vec![put.into()],
@@ -195,11 +195,9 @@ fn sessions_survive_in_snapshot_and_log() {
             matches!(output, Output::Effect(Effect::SessionChanged { after_open: true, .. }))
         })
     );
-    assert!(
-        outputs.iter().any(|output| {
-            matches!(output, Output::Verdict { token: 2, verdict: Verdict::Accepted { .. } })
-        })
-    );
+    assert!(outputs.iter().any(|output| {
+        matches!(output, Output::Applied { token: 2, result: ApplyResult::Accepted { .. } })
+    }));
     let digest = replica.table().digest();
     let applied = replica.table().applied();
     drop(replica);
@@ -265,7 +263,7 @@ fn compaction_erases_data_that_is_not_in_the_table() {
 #[test]
 fn each_effect_of_one_log_entry_has_the_extensions_of_its_own_command() {
     use crate::commands::{
-        ChangeTunnel, ExtendedCommand, ExtensionChange, PutSession, Raise, RemoveSession, TunnelUpdate,
+        ChangeTunnel, Command, ExtensionChange, PutSession, Raise, RemoveSession, TunnelUpdate,
     };
     use crate::records::{Expiry, TunnelState};
 
@@ -288,20 +286,18 @@ fn each_effect_of_one_log_entry_has_the_extensions_of_its_own_command() {
             Some(TunnelUpdate { state: Some(TunnelState::Established as i32), ..Default::default() });
         let change = ChangeTunnel {
             tunnel_id: 0x0301,
-            life: crate::testing::first_life(1),
+            generation: crate::testing::first_generation(1),
             revision,
             update,
             sessions,
             ..Default::default()
         };
         let expiry = ExtensionChange::set(&Expiry::new(revision)).of_session(session);
-        replica
-            .propose_extended(revision, ExtendedCommand::from(change).with_extensions(vec![expiry]))
-            .expect("room");
+        replica.propose(revision, Command::from(change).with_extensions(vec![expiry])).expect("room");
     }
     replica.advance().expect("advances");
     assert_eq!(replica.table().applied(), before + 1);
-    let outputs = std::iter::from_fn(|| replica.poll_extended_output());
-    let dates = outputs.filter_map(|output| Some(output.extensions.get::<Expiry>()?.unix_s));
+    let outputs = std::iter::from_fn(|| replica.poll_output_and_extensions());
+    let dates = outputs.filter_map(|(_, extensions)| Some(extensions.get::<Expiry>()?.unix_s));
     assert_eq!(Vec::from_iter(dates), [2, 3, 3]);
 }

@@ -15,12 +15,11 @@ use super::outbox_eviction::EvictionIndex;
 use crate::commands::{FinalTraffic, StopTime};
 use crate::extensions::Extensions;
 use crate::limits::{FAIR_EVICTION_FROM, outbox_max};
-use crate::records::{AccountingKind, AccountingOwed, SessionRow, SocketAddress, Traffic, TunnelRow};
+use crate::records::{AccountingKind, PendingRecordRow, SessionRow, SocketAddress, Traffic, TunnelRow};
 
 /// A pending accounting record: a Start or Stop that has not been delivered to the RADIUS server yet.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(alias = "PendingRecord")]
-pub struct Owed {
+pub struct PendingRecord {
     /// An increasing number that identifies the record in `Acknowledge`.
     pub sequence: u64,
     /// Start or Stop.
@@ -69,8 +68,8 @@ pub(crate) struct EventTime {
 /// The pending accounting records, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
-    records: BTreeMap<u64, Arc<Owed>>,
-    /// The lists that are not empty. They are kept apart because [`Owed`] cannot gain a field.
+    records: BTreeMap<u64, Arc<PendingRecord>>,
+    /// The lists that are not empty. They are kept apart because [`PendingRecord`] cannot gain a field.
     extensions: BTreeMap<u64, Extensions>,
     eviction: EvictionIndex,
     pub(crate) next: u64,
@@ -90,7 +89,7 @@ impl Outbox {
     ) -> u64 {
         let sequence = self.next;
         self.next += 1;
-        let record = Owed {
+        let record = PendingRecord {
             sequence,
             kind: event.kind,
             event_ms: now.now_ms,
@@ -110,7 +109,7 @@ impl Outbox {
     }
 
     /// Inserts a record that already has a sequence number.
-    pub(crate) fn insert(&mut self, record: Owed) {
+    pub(crate) fn insert(&mut self, record: PendingRecord) {
         self.eviction.add(&record);
         self.records.insert(record.sequence, Arc::new(record));
     }
@@ -146,7 +145,7 @@ impl Outbox {
         Some(dropped)
     }
 
-    pub(crate) const fn records(&self) -> &BTreeMap<u64, Arc<Owed>> {
+    pub(crate) const fn records(&self) -> &BTreeMap<u64, Arc<PendingRecord>> {
         &self.records
     }
 
@@ -180,15 +179,15 @@ impl Outbox {
     }
 }
 
-impl Owed {
+impl PendingRecord {
     /// How long the session had been open.
     pub fn lasted(&self) -> Duration {
         let ppp = self.session.ppp.as_ref();
         ppp.map_or(Duration::ZERO, |ppp| ppp.lasted(self.event_elapsed_ms.max(self.event_ms)))
     }
 
-    pub(crate) fn to_record(&self) -> AccountingOwed {
-        AccountingOwed {
+    pub(crate) fn to_record(&self) -> PendingRecordRow {
+        PendingRecordRow {
             sequence: self.sequence,
             kind: self.kind as i32,
             event_ms: self.event_ms,
@@ -206,7 +205,7 @@ impl Owed {
     }
 
     /// Converts a snapshot record. Returns `None` if it has no session or no tunnel.
-    pub(crate) fn from_record(record: AccountingOwed) -> Option<Self> {
+    pub(crate) fn from_record(record: PendingRecordRow) -> Option<Self> {
         Some(Self {
             kind: record.kind(),
             sequence: record.sequence,
@@ -231,12 +230,16 @@ mod tests {
     use crate::limits::OUTBOX_MAX;
     use crate::records::PppRow;
 
-    fn record(sequence: u64, user: &str) -> Owed {
+    fn record(sequence: u64, user: &str) -> PendingRecord {
         let ppp = PppRow { user: user.into(), ..PppRow::default() };
         let session = SessionRow { ppp: Some(ppp), ..SessionRow::default() };
-        let record =
-            AccountingOwed { sequence, tunnel_id: 1, session: Some(session), ..AccountingOwed::default() };
-        Owed::from_record(record).expect("it has a session and a tunnel")
+        let record = PendingRecordRow {
+            sequence,
+            tunnel_id: 1,
+            session: Some(session),
+            ..PendingRecordRow::default()
+        };
+        PendingRecord::from_record(record).expect("it has a session and a tunnel")
     }
 
     /// Returns an outbox that is one record over its limit. Each user has one record, except for a redialling

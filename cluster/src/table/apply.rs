@@ -8,18 +8,18 @@ use holdfast_planted_bugs::{Bug, is_planted, table_panic};
 use holdfast_protocol::TunnelId;
 use prost::Message;
 
-use super::apply_result::{Effect, Refusal, Verdict};
+use super::apply_result::{ApplyResult, Effect, Refusal};
 use super::{PeerTunnelKey, Table, Tunnel};
-use crate::commands::extended_command::Kind;
+use crate::commands::command::Kind;
 use crate::commands::{
-    Acknowledge, CommandBatch, CreateTunnel, ExtendedBatch, ExtendedCommand, ExtensionChange, Finalize,
-    FinalizeBackdated, Raise, Reclaim, RemoveTunnel, Tick,
+    Acknowledge, Command, CommandBatch, CreateTunnel, ExtensionChange, Finalize, FinalizeBackdated, Raise,
+    Reclaim, RemoveTunnel, Tick,
 };
 use crate::extensions::Extensions;
-use crate::ids::{Initiator, Life, NodeId, tunnel_id};
+use crate::ids::{Generation, Initiator, NodeId, tunnel_id};
 use crate::limits::{
-    COMMAND_VERSION, ELAPSED_FROM, EXTENSIONS_FROM, ID_REST_MS, L2TPV3_FROM, ONWARD_FROM,
-    PROPOSER_CHECKED_FROM, RIDE_THROUGH_FROM, TABLE_TIME_JUMP_MAX_MS, TABLE_TIME_STEP_MS, TIMERS_FROM,
+    COMMAND_VERSION, ELAPSED_FROM, EXTENSIONS_FROM, ID_REST_MS, L2TPV3_FROM, PROPOSER_CHECKED_FROM,
+    RIDE_THROUGH_FROM, SWITCHING_FROM, TABLE_TIME_JUMP_MAX_MS, TABLE_TIME_STEP_MS, TIMERS_FROM,
     TRAFFIC_FINAL_FROM, TUNNEL_ROW_OCTETS_MAX,
 };
 use crate::panics;
@@ -28,22 +28,12 @@ use crate::records::{TimersRow, TunnelRow, TunnelState};
 impl Table {
     /// Applies the commands of the log entry `index` in order. Returns one result per command, and appends to
     /// `effects`.
-    pub fn apply(&mut self, index: u64, batch: CommandBatch, effects: &mut Vec<Effect>) -> Vec<Verdict> {
-        self.apply_extended(index, batch.into(), effects)
-    }
-
-    /// Like [`Self::apply`], for a log entry of any table version.
-    pub fn apply_extended(
-        &mut self,
-        index: u64,
-        batch: ExtendedBatch,
-        effects: &mut Vec<Effect>,
-    ) -> Vec<Verdict> {
+    pub fn apply(&mut self, index: u64, batch: CommandBatch, effects: &mut Vec<Effect>) -> Vec<ApplyResult> {
         self.apply_observed(index, batch, effects, |_, _| {})
     }
 
     /// The current extension list of the tunnel or session that an effect of the last log entry concerns. A later
-    /// command of that entry may have changed it; [`crate::Replica::poll_extended_output`] has the list at the effect.
+    /// command of that entry may have changed it; [`crate::Replica::poll_output_and_extensions`] has the list at the effect.
     pub fn extensions_of(&self, effect: &Effect) -> Extensions {
         let list = match effect {
             Effect::TunnelChanged { tunnel, .. } => self.tunnel(*tunnel).map(|tunnel| tunnel.extensions()),
@@ -59,14 +49,14 @@ impl Table {
     pub(crate) fn apply_observed(
         &mut self,
         index: u64,
-        batch: ExtendedBatch,
+        batch: CommandBatch,
         effects: &mut Vec<Effect>,
         mut observe: impl FnMut(&Self, &[Effect]),
-    ) -> Vec<Verdict> {
+    ) -> Vec<ApplyResult> {
         self.just_removed.clear();
         let origin = batch.origin;
         panics::note_entry(effects.len());
-        let verdicts = batch
+        let results = batch
             .commands
             .into_iter()
             .map(|command| {
@@ -75,12 +65,12 @@ impl Table {
                 let result = self.apply_command(origin, command, effects);
                 table_panic::strike("apply", effects[first..].iter().filter_map(changed_user));
                 observe(self, &effects[first..]);
-                result.map_or_else(Verdict::Refused, |()| Verdict::Accepted { index })
+                result.map_or_else(ApplyResult::Refused, |()| ApplyResult::Accepted { index })
             })
             .collect();
         panics::note_done();
         self.skip_to(index);
-        verdicts
+        results
     }
 
     /// Advances the applied index past a log entry without commands.
@@ -91,7 +81,7 @@ impl Table {
     fn apply_command(
         &mut self,
         origin: u64,
-        command: ExtendedCommand,
+        command: Command,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refusal> {
         self.check_proposer(origin, &command)?;
@@ -124,7 +114,7 @@ impl Table {
     }
 
     /// Checks that the command and the table version allow the attached extension changes.
-    pub(crate) fn check_extensions(&self, command: &ExtendedCommand) -> Result<(), Refusal> {
+    pub(crate) fn check_extensions(&self, command: &Command) -> Result<(), Refusal> {
         match command.kind {
             _ if command.extensions.is_empty() => Ok(()),
             _ if self.version < EXTENSIONS_FROM => {
@@ -145,9 +135,9 @@ impl Table {
             return Err(Refusal::Malformed("no row"));
         };
         let id = row.id().ok_or(Refusal::Malformed("no tunnel ID"))?;
-        self.check_epoch(id, Life::new(create.life))?;
+        self.check_epoch(id, Generation::new(create.generation))?;
         if let Some(tunnel) = self.tunnels.get(&id) {
-            return check_duplicate_creation(&tunnel.row, &row, create.life);
+            return check_duplicate_creation(&tunnel.row, &row, create.generation);
         }
         if let Some(&since) = self.hold_down.get(&id)
             && !id_hold_down_expired(since, self.now_ms)
@@ -157,7 +147,7 @@ impl Table {
         // The key detects retransmitted SCCRQs. An outbound tunnel has none: the peer's tunnel ID is not
         // known yet, and the peer sends no SCCRQ.
         let key = peer_key(&row);
-        if key.is_none() && !(row.initiator() == Initiator::Local && self.version >= ONWARD_FROM) {
+        if key.is_none() && !(row.initiator() == Initiator::Local && self.version >= SWITCHING_FROM) {
             return Err(Refusal::Malformed("no peer"));
         }
         if row.is_v3() && self.version < L2TPV3_FROM {
@@ -166,7 +156,7 @@ impl Table {
         check_new_row(&row)?;
         key.map_or(Ok(()), |key| self.check_half_open(key))?;
 
-        row.life = create.life;
+        row.generation = create.generation;
         row.revision = 1;
         let row = Arc::new(row);
         let tunnel = Tunnel {
@@ -186,17 +176,17 @@ impl Table {
 
     fn reclaim(&mut self, reclaim: &Reclaim, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
         let (id, tunnel) = self.find(reclaim.tunnel_id)?;
-        let generation = Life::new(reclaim.life);
+        let generation = Generation::new(reclaim.generation);
         self.check_epoch(id, generation)?;
-        let current = self.current_life(&tunnel.row);
+        let current = self.current_generation(&tunnel.row);
         if generation < current {
-            return Err(Refusal::Deposed { life: generation, current });
+            return Err(Refusal::Deposed { generation, current });
         }
-        if reclaim.life == tunnel.row.life {
+        if reclaim.generation == tunnel.row.generation {
             return Ok(());
         }
         let tunnel = self.tunnel_mut(id);
-        Arc::make_mut(&mut tunnel.row).life = reclaim.life;
+        Arc::make_mut(&mut tunnel.row).generation = reclaim.generation;
         effects.push(Effect::TunnelChanged { tunnel: id, row: Arc::clone(&tunnel.row) });
         Ok(())
     }
@@ -210,7 +200,7 @@ impl Table {
         let Some(tunnel) = self.tunnels.get(&id) else {
             return Ok(());
         };
-        self.check_generation(&tunnel.row, Life::new(remove.life))?;
+        self.check_generation(&tunnel.row, Generation::new(remove.generation))?;
         if tunnel.row.state() != TunnelState::Closed {
             return Err(Refusal::Malformed("the tunnel is not closed"));
         }
@@ -316,7 +306,7 @@ impl Table {
     /// Refuses tunnel commands from any node but the owner. A tunnel's generation (fencing token) belongs to
     /// one owner, so a correct proposer is never affected. The check stops another node from using a
     /// generation that it has merely read from the table.
-    fn check_proposer(&self, origin: u64, command: &ExtendedCommand) -> Result<(), Refusal> {
+    fn check_proposer(&self, origin: u64, command: &Command) -> Result<(), Refusal> {
         let tunnel = match &command.kind {
             Some(Kind::CreateTunnel(create)) => create.row.as_ref().map_or(0, |row| row.tunnel_id),
             Some(Kind::ChangeTunnel(change)) => change.tunnel_id,
@@ -334,18 +324,18 @@ impl Table {
 
     /// Checks that the generation began under the current owner of the tunnel's group, that is, in the
     /// group's current epoch.
-    fn check_epoch(&self, id: TunnelId, generation: Life) -> Result<(), Refusal> {
+    fn check_epoch(&self, id: TunnelId, generation: Generation) -> Result<(), Refusal> {
         let group = self.ownership(id.group());
-        let current = Life::first_of(group.epoch);
+        let current = Generation::first_of(group.epoch);
         (group.owner != NodeId::NONE && generation.epoch() == group.epoch)
-            .ok_or(Refusal::Deposed { life: generation, current })
+            .ok_or(Refusal::Deposed { generation, current })
     }
 
     /// Checks that `generation` is the generation that may change the row.
-    pub(super) fn check_generation(&self, row: &TunnelRow, generation: Life) -> Result<(), Refusal> {
-        let current = self.current_life(row);
+    pub(super) fn check_generation(&self, row: &TunnelRow, generation: Generation) -> Result<(), Refusal> {
+        let current = self.current_generation(row);
         (generation == current || is_planted(Bug::EpochUnchecked))
-            .ok_or(Refusal::Deposed { life: generation, current })
+            .ok_or(Refusal::Deposed { generation, current })
     }
 
     pub(super) fn check_half_open(&self, key: PeerTunnelKey) -> Result<(), Refusal> {
@@ -365,7 +355,7 @@ fn changed_user(effect: &Effect) -> Option<&[u8]> {
 
 /// Accepts a duplicate of the command that created `row`. Refuses any other, because the tunnel ID is in use.
 fn check_duplicate_creation(row: &TunnelRow, requested: &TunnelRow, generation: u64) -> Result<(), Refusal> {
-    let same = row.life == generation
+    let same = row.generation == generation
         && row.created_ms == requested.created_ms
         && row.peer_tunnel_id == requested.peer_tunnel_id
         && row.has_same_origin(requested)

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use holdfast_protocol::{Group, SessionId, TunnelId};
 
-use crate::ids::{Epoch, Life, NodeId};
+use crate::ids::{Epoch, Generation, NodeId};
 use crate::records::{Reason, SessionRow, TunnelRow};
 
 /// The result of applying one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ApplyResult {
     /// The change is in the table. If the command was a duplicate, an earlier entry applied it.
     Accepted {
         /// The log entry that contained the command.
@@ -19,7 +19,7 @@ pub enum Verdict {
     Refused(Refusal),
 }
 
-impl Verdict {
+impl ApplyResult {
     /// Whether the change is in the table.
     pub fn is_accepted(&self) -> bool {
         matches!(self, Self::Accepted { .. })
@@ -59,12 +59,12 @@ pub enum Refusal {
     },
     /// The command's generation (fencing token) is not the current one: another actor or owner controls the
     /// tunnel.
-    #[error("generation {life} of the tunnel was superseded by generation {current}")]
+    #[error("generation {generation} of the tunnel was superseded by generation {current}")]
     Deposed {
         /// The generation in the command.
-        life: Life,
+        generation: Generation,
         /// The generation that may change the row.
-        current: Life,
+        current: Generation,
     },
     /// The change is out of order: it skips a revision (the tunnel's count of changes).
     #[error("revision {revision} cannot follow {current}")]
@@ -228,7 +228,7 @@ pub enum Effect {
         reason: Option<Arc<Reason>>,
     },
     /// A pending accounting record was added to the outbox (`Table::outbox`).
-    AccountingOwed {
+    RecordQueued {
         /// The record's sequence number.
         sequence: u64,
     },

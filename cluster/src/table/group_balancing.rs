@@ -6,7 +6,7 @@
 //! then all others by number. A node keeps its first groups and gives up its last, and each receiving node
 //! gets a run of consecutive ranks. The tied groups therefore stay with group 0.
 //!
-//! Applying `Assign` uses [`Shares::drain`], so its result must never change without a new table version.
+//! Applying `Assign` uses [`GroupAssignment::drain`], so its result must never change without a new table version.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,11 +17,11 @@ use crate::ids::NodeId;
 
 /// The groups and their owners, from which balanced moves are planned.
 #[derive(Clone, Debug)]
-pub struct Shares {
+pub struct GroupAssignment {
     ranked: Vec<(Group, NodeId)>,
 }
 
-impl Shares {
+impl GroupAssignment {
     /// Captures the current owners. `tied` are the groups with tunnels that use IPsec in transport mode,
     /// which need the owner of group 0.
     pub fn new(owner: impl Fn(Group) -> NodeId, tied: impl IntoIterator<Item = Group>) -> Self {
@@ -87,7 +87,7 @@ mod tests {
 
     use super::*;
 
-    impl Shares {
+    impl GroupAssignment {
         fn apply_moves(&mut self, moves: &BTreeMap<Group, NodeId>) {
             for (group, owner) in &mut self.ranked {
                 assert_ne!(moves.get(group), Some(&*owner), "a move changes the owner");
@@ -107,7 +107,7 @@ mod tests {
     fn draining_a_node_spreads_its_groups_deterministically() {
         let nodes: Vec<_> = NodeId::each([3, 1, 2]);
         let owners = |moves: BTreeMap<Group, NodeId>| Vec::from_iter(moves.values().map(|node| node.get()));
-        let mut shares = Shares::new(|_| NodeId::NONE, []);
+        let mut shares = GroupAssignment::new(|_| NodeId::NONE, []);
         let first = shares.drain(NodeId::NONE, &nodes);
         shares.apply_moves(&first);
         assert_eq!(owners(first), [vec![1; 86], vec![2; 85], vec![3; 85]].concat());
@@ -119,7 +119,7 @@ mod tests {
         #[test]
         fn membership_changes_keep_groups_evenly_distributed(toggled in prop::collection::vec(1..=9_u64, 1..40)) {
             let mut nodes = vec![NodeId::new(1)];
-            let mut shares = Shares::new(|_| nodes[0], [77, 255].map(Group::new));
+            let mut shares = GroupAssignment::new(|_| nodes[0], [77, 255].map(Group::new));
             for node in toggled.into_iter().map(NodeId::new) {
                 let moves = if !nodes.contains(&node) {
                     nodes.push(node);
@@ -144,7 +144,7 @@ mod tests {
         #[test]
         fn rebalance_moves_the_fewest_possible_groups(owners in prop::collection::vec(0..8_u64, 256), count in 1..=9_usize) {
             let nodes: Vec<_> = NodeId::each(1..=count as u64);
-            let mut shares = Shares::new(|group| NodeId::new(owners[group.index()]), []);
+            let mut shares = GroupAssignment::new(|group| NodeId::new(owners[group.index()]), []);
             let (counts, least) = (shares.counts(&nodes), Group::COUNT / count);
             let larger = counts.values().filter(|owned| **owned > least).count().min(Group::COUNT % count);
             let can_stay = counts.values().map(|owned| least.min(*owned)).sum::<usize>() + larger;

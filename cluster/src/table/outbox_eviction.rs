@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use super::accounting_outbox::Owed;
+use super::accounting_outbox::PendingRecord;
 
 /// The pending accounting records, indexed by subscriber line.
 #[derive(Clone, Debug, Default)]
@@ -20,11 +20,11 @@ pub(super) struct EvictionIndex {
 }
 
 impl EvictionIndex {
-    pub(super) fn add(&mut self, record: &Owed) {
+    pub(super) fn add(&mut self, record: &PendingRecord) {
         self.change(record, |records| records.insert(record.sequence));
     }
 
-    pub(super) fn remove(&mut self, record: &Owed) {
+    pub(super) fn remove(&mut self, record: &PendingRecord) {
         self.change(record, |records| records.remove(&record.sequence));
     }
 
@@ -33,7 +33,7 @@ impl EvictionIndex {
         self.sizes.last().map(|(_, Reverse(oldest), _)| *oldest)
     }
 
-    fn change(&mut self, record: &Owed, change: impl FnOnce(&mut BTreeSet<u64>) -> bool) {
+    fn change(&mut self, record: &PendingRecord, change: impl FnOnce(&mut BTreeSet<u64>) -> bool) {
         let line = subscriber_line_key(record);
         let records = self.lines.entry(line).or_default();
         let size = |records: &BTreeSet<u64>| Some((records.len(), Reverse(*records.first()?), line));
@@ -50,7 +50,7 @@ impl EvictionIndex {
 
 /// Identifies a subscriber line by hashing the LAC address, calling number and user name. The hasher has no
 /// random key, so all members get the same value.
-fn subscriber_line_key(record: &Owed) -> u64 {
+fn subscriber_line_key(record: &PendingRecord) -> u64 {
     let mut hasher = DefaultHasher::new();
     let lac = record.peer.as_ref().map(|peer| &peer.ip);
     (lac, &record.session.calling_number, record.session.user()).hash(&mut hasher);

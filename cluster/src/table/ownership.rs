@@ -12,7 +12,7 @@
 use holdfast_protocol::Group;
 
 use super::apply_result::{Effect, Refusal};
-use super::{Ownership, Shares, Table, rendezvous};
+use super::{GroupAssignment, Ownership, Table, rendezvous};
 use crate::commands::{Assign, Move, Take};
 use crate::ids::NodeId;
 use crate::limits::EVEN_SHARES_FROM;
@@ -23,9 +23,9 @@ type Owner = (NodeId, u64);
 
 impl Table {
     /// Returns the groups and their owners, for planning moves.
-    pub fn shares(&self) -> Shares {
+    pub fn shares(&self) -> GroupAssignment {
         let tied = self.tunnels().filter(|(_, tunnel)| tunnel.row.ipsec_mode() == Some(IpsecMode::Transport));
-        Shares::new(|group| self.ownership(group).owner, tied.map(|(id, _)| id.group()))
+        GroupAssignment::new(|group| self.ownership(group).owner, tied.map(|(id, _)| id.group()))
     }
 
     pub(super) fn take(&mut self, take: &Take, effects: &mut Vec<Effect>) -> Result<(), Refusal> {

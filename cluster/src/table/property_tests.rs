@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use prost::Message;
 
 use super::address_index::AddressRange;
-use super::{Effect, Ownership, Restore, Table, Verdict};
+use super::{ApplyResult, Effect, Ownership, Restore, Table};
 use crate::commands::command::Kind;
 use crate::commands::{
     Acknowledge, Assign, ChangeTunnel, Command, CommandBatch, CreateTunnel, FinalTraffic, Finalize, Move,
@@ -15,7 +15,7 @@ use crate::commands::{
 };
 use crate::ids::NodeId;
 use crate::records::{QueuedMessage, Traffic, TunnelState};
-use crate::testing::{address, connected, create, first_life, open, take};
+use crate::testing::{address, connected, create, first_generation, open, take};
 
 /// A random command template. It usually gives a valid command when completed from the table's state.
 #[derive(Clone, Debug)]
@@ -99,8 +99,9 @@ fn step() -> impl Strategy<Value = CommandTemplate> {
 fn command(table: &Table, step: &CommandTemplate) -> Command {
     let epoch = |id: u16| table.ownership(Group::new((id >> 8) as u8)).epoch;
     let found = |id: u16| table.tunnel(TunnelId::new(id).expect("nonzero ID")).map(|tunnel| tunnel.row());
-    let generation =
-        |id: u16| found(id).map_or(first_life(epoch(id).get()), |row| table.current_life(row).get());
+    let generation = |id: u16| {
+        found(id).map_or(first_generation(epoch(id).get()), |row| table.current_generation(row).get())
+    };
     match *step {
         CommandTemplate::Take(ref groups, node, incarnation) => {
             take(groups.clone(), node, incarnation).into()
@@ -110,10 +111,14 @@ fn command(table: &Table, step: &CommandTemplate) -> Command {
         }
         CommandTemplate::Move(ref groups, to) => Move { groups: groups.clone(), to }.into(),
         CommandTemplate::Create(id) => {
-            CreateTunnel { life: first_life(epoch(id).get()), ..create(id) }.into()
+            CreateTunnel { generation: first_generation(epoch(id).get()), ..create(id) }.into()
         }
-        CommandTemplate::Reclaim(id) => Reclaim { tunnel_id: u32::from(id), life: generation(id) + 1 }.into(),
-        CommandTemplate::Remove(id) => RemoveTunnel { tunnel_id: u32::from(id), life: generation(id) }.into(),
+        CommandTemplate::Reclaim(id) => {
+            Reclaim { tunnel_id: u32::from(id), generation: generation(id) + 1 }.into()
+        }
+        CommandTemplate::Remove(id) => {
+            RemoveTunnel { tunnel_id: u32::from(id), generation: generation(id) }.into()
+        }
         CommandTemplate::Tick(ms) => {
             Tick { now_ms: table.now_ms() + ms, unix_s: 1, ..Tick::default() }.into()
         }
@@ -133,7 +138,7 @@ fn command(table: &Table, step: &CommandTemplate) -> Command {
             let update = TunnelUpdate { state: state.map(|state| state as i32), ..TunnelUpdate::default() };
             ChangeTunnel {
                 tunnel_id: u32::from(tunnel),
-                life: generation(tunnel),
+                generation: generation(tunnel),
                 revision: row.map_or(1, |row| row.revision) + u64::from(off),
                 messages,
                 update: Some(update),
@@ -167,7 +172,7 @@ fn session_change(step: &SessionChangeTemplate) -> SessionChange {
 /// Returns the final table and the applied batches.
 fn run(
     steps: &[CommandTemplate],
-    mut check: impl FnMut(&Table, &Command, &Verdict, &[Effect]),
+    mut check: impl FnMut(&Table, &Command, &ApplyResult, &[Effect]),
 ) -> (Table, Vec<CommandBatch>) {
     let mut table = Table::new();
     let mut batches = Vec::new();
@@ -180,8 +185,8 @@ fn run(
         };
         batches.push(batch.clone());
         let mut effects = Vec::new();
-        let verdicts = table.apply(index, batch, &mut effects);
-        check(&table, &command, &verdicts[0], &effects);
+        let results = table.apply(index, batch, &mut effects);
+        check(&table, &command, &results[0], &effects);
     }
     (table, batches)
 }
@@ -228,9 +233,9 @@ proptest! {
     #[test]
     fn ids_and_addresses_are_unique_and_revisions_never_skip(steps in proptest::collection::vec(step(), 1..80)) {
         let mut revisions: BTreeMap<u16, u64> = BTreeMap::new();
-        run(&steps, |table, command, verdict, effects| {
+        run(&steps, |table, command, result, effects| {
             assert_ids_and_addresses_unique(table);
-            if !verdict.is_accepted() {
+            if !result.is_accepted() {
                 assert!(effects.is_empty(), "refused means unchanged");
             }
             let now: BTreeMap<u16, u64> =
@@ -241,7 +246,7 @@ proptest! {
                 let changed = *revision != before;
                 let by_it = matches!(&command.kind, Some(Kind::ChangeTunnel(change)) if change.revision == *revision)
                     || matches!(&command.kind, Some(Kind::CreateTunnel(_)));
-                assert!(!changed || by_it && verdict.is_accepted());
+                assert!(!changed || by_it && result.is_accepted());
             }
             revisions = now;
         });

@@ -412,7 +412,7 @@ impl Table {
             };
             let sequence = self.outbox.push(event, tunnel, &row, local, now);
             self.outbox.set_extensions(sequence, list);
-            effects.push(Effect::AccountingOwed { sequence });
+            effects.push(Effect::RecordQueued { sequence });
             while let Some(sequence) = self.outbox.evict_if_full(self.version) {
                 effects.push(Effect::AccountingLost { sequence });
             }

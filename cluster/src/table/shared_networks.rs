@@ -6,15 +6,15 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use super::{Refusal, Table};
-use crate::commands::extended_command::Kind;
-use crate::commands::{ChangeSharedNetworks, ExtendedCommand};
+use crate::commands::command::Kind;
+use crate::commands::{ChangeSharedNetworks, Command};
 use crate::limits::{SHARED_NETWORKS_FROM, SHARED_NETWORKS_MAX};
 use crate::records::Prefix;
 
 /// The first address and the prefix length of each network. A change replaces the `Arc`.
 pub type SharedNetworks = Arc<BTreeSet<(Ipv4Addr, u8)>>;
 
-impl ExtendedCommand {
+impl Command {
     /// Adds and removes shared networks. The table must have reached [`SHARED_NETWORKS_FROM`].
     pub fn change_shared_networks(
         add: impl IntoIterator<Item = (Ipv4Addr, u8)>,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use holdfast_protocol::{SessionId, TunnelId};
 use prost::Message;
 
-use super::accounting_outbox::Owed;
+use super::accounting_outbox::PendingRecord;
 use super::address_index::ReleasedRange;
 use super::{Ownership, Session, Table, Tunnel};
 use crate::extensions::Extensions;
@@ -32,7 +32,7 @@ pub struct TableImage {
     head: snapshot::TableSnapshot,
     tunnels: BTreeMap<TunnelId, Arc<Tunnel>>,
     releases: Vec<Arc<ReleasedRange>>,
-    outbox: Vec<Arc<Owed>>,
+    outbox: Vec<Arc<PendingRecord>>,
     outbox_extensions: BTreeMap<u64, Extensions>,
 }
 
@@ -40,7 +40,7 @@ impl Table {
     /// Takes an image of the current table.
     pub fn image(&self) -> TableImage {
         let head = snapshot::TableSnapshot {
-            version: match self.generation {
+            version: match self.recovery_id {
                 0 => SNAPSHOT_VERSION_PLAIN,
                 _ => SNAPSHOT_VERSION,
             },
@@ -49,7 +49,7 @@ impl Table {
             unix_s: self.unix_s,
             missed_ms: self.missed_ms,
             table_version: self.version,
-            generation: self.generation,
+            recovery_id: self.recovery_id,
             timers: (self.timers != Timers::default()).then(|| self.timers.to_row()),
             shared_networks: super::shared_networks::encode(self.shared_networks.iter().copied()),
             next_accounting: self.outbox.next,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_protocol::TunnelId;
 use prost::Message;
 
-use super::accounting_outbox::Owed;
+use super::accounting_outbox::PendingRecord;
 use super::address_index::{AddressIndexBuilder, AddressRange, OwningSession, ReleasedRange};
 use super::apply::peer_key;
 use super::vrf_addresses::{VrfAddresses, vrf_id};
@@ -75,8 +75,8 @@ impl Restore {
             self.release(release)?;
         }
         for record in part.outbox {
-            let pending =
-                Owed::from_record(record).ok_or(RestoreError::Inconsistent("invalid accounting record"))?;
+            let pending = PendingRecord::from_record(record)
+                .ok_or(RestoreError::Inconsistent("invalid accounting record"))?;
             self.table.outbox.insert(pending);
         }
         for list in part.outbox_extensions {
@@ -115,7 +115,7 @@ impl Restore {
         table.unix_s = part.unix_s;
         table.missed_ms = part.missed_ms;
         table.version = part.table_version.max(1);
-        table.generation = part.generation;
+        table.recovery_id = part.recovery_id;
         if let Some(row) = &part.timers {
             table.timers = Timers::of_row(row).ok_or(RestoreError::Inconsistent("invalid timers"))?;
         }

@@ -14,7 +14,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 
 use crate::commands::TunnelUpdate;
 use crate::records::{TunnelRow, TunnelState};
-use crate::table::{AddressRefusal, Refusal, Restore, Table, Verdict};
+use crate::table::{AddressRefusal, ApplyResult, Refusal, Restore, Table};
 use crate::testing::TableFixture;
 
 pub(super) fn tunnel(id: u16) -> TunnelId {
@@ -26,11 +26,11 @@ pub(super) fn session(id: u16) -> SessionId {
 }
 
 /// Returns the reason for a refusal, unwrapping `Refusal::Session`. Panics if the command was accepted.
-pub(super) fn refusal(verdict: Verdict) -> Refusal {
-    match verdict {
-        Verdict::Refused(Refusal::Session { why, .. }) => *why,
-        Verdict::Refused(refusal) => refusal,
-        Verdict::Accepted { index } => panic!("accepted at {index}"),
+pub(super) fn refusal(result: ApplyResult) -> Refusal {
+    match result {
+        ApplyResult::Refused(Refusal::Session { why, .. }) => *why,
+        ApplyResult::Refused(refusal) => refusal,
+        ApplyResult::Accepted { index } => panic!("accepted at {index}"),
     }
 }
 

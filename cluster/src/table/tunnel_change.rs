@@ -8,7 +8,7 @@ use super::apply::{check_row_size, peer_key, tunnel_extensions};
 use super::apply_result::{Effect, Refusal};
 use super::session_changes::SessionTransaction;
 use crate::commands::{ChangeTunnel, ExtensionChange, TunnelUpdate};
-use crate::ids::Life;
+use crate::ids::Generation;
 use crate::limits::SESSION_CHANGES_MAX;
 use crate::records::{TunnelRow, TunnelState};
 
@@ -24,7 +24,7 @@ impl Table {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refusal> {
         let (id, tunnel) = self.find(change.tunnel_id)?;
-        self.check_generation(&tunnel.row, Life::new(change.life))?;
+        self.check_generation(&tunnel.row, Generation::new(change.generation))?;
         if change.revision <= tunnel.row.revision {
             return Ok(());
         }
@@ -53,7 +53,7 @@ impl Table {
             return Err(Refusal::Full("session changes in one change"));
         }
         let mut row = before.clone();
-        row.life = change.life;
+        row.generation = change.generation;
         row.revision = revision;
         super::sequence_numbers::advance(&mut row, change)?;
         if let Some(update) = change.update.take() {

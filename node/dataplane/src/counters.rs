@@ -135,8 +135,8 @@ pub struct SharedSessionState {
     shards: CounterLines,
     last_received_ms: AtomicU64,
     /// The tunnel switching target, as packed tunnel and session IDs, or 0 for none. See
-    /// [`crate::TableUpdate::Onward`].
-    onward: AtomicU32,
+    /// [`crate::TableUpdate::OtherLeg`].
+    other_leg: AtomicU32,
     /// The subscriber's MTU ([`crate::SessionEntry::mtu`]). It is stored here because it is not needed per
     /// packet.
     takes: AtomicU16,
@@ -180,7 +180,7 @@ impl SharedSessionState {
         Self {
             shards,
             last_received_ms: AtomicU64::new(NEVER),
-            onward: AtomicU32::new(0),
+            other_leg: AtomicU32::new(0),
             takes: AtomicU16::new(UNLIMITED),
             is_line: AtomicBool::new(false),
             has_joined: AtomicBool::new(false),
@@ -199,7 +199,7 @@ impl SharedSessionState {
     /// CPU cache.
     #[inline]
     pub fn fetch_for_probe(&self) {
-        black_box((self.last_received_ms.load(Relaxed), self.onward.load(Relaxed)));
+        black_box((self.last_received_ms.load(Relaxed), self.other_leg.load(Relaxed)));
         self.meter.prefetch();
     }
 
@@ -255,14 +255,14 @@ impl SharedSessionState {
     }
 
     /// Returns the session to which all frames from this session are switched, if any.
-    pub fn onward(&self) -> Option<SessionIds> {
-        let both = self.onward.load(Relaxed);
+    pub fn other_leg(&self) -> Option<SessionIds> {
+        let both = self.other_leg.load(Relaxed);
         Some((TunnelId::new((both >> 16) as u16)?, SessionId::new(both as u16)?))
     }
 
-    pub(crate) fn set_onward(&self, to: Option<SessionIds>) {
+    pub(crate) fn set_other_leg(&self, to: Option<SessionIds>) {
         let both = to.map_or(0, |(tunnel, session)| u32::from(tunnel.get()) << 16 | u32::from(session.get()));
-        self.onward.store(both, Relaxed);
+        self.other_leg.store(both, Relaxed);
     }
 
     /// Marks the session as site-to-site, so its peer is not a subscriber. `ends` holds the local and the

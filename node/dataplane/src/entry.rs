@@ -146,5 +146,5 @@ pub enum TableUpdate {
     RemoveSession(TunnelId, SessionId),
     /// Tunnel switching: relays all frames from the first session to the second. With `None`, frames are
     /// processed locally again. Ignored if the first session is unknown.
-    Onward(SessionIds, Option<SessionIds>),
+    OtherLeg(SessionIds, Option<SessionIds>),
 }

@@ -22,10 +22,10 @@ pub fn write(table: &ForwardingTable, update: &TableUpdate) {
             entry.shared.set_interface_id(entry.interface_id);
             entry.shared.set_dns_servers(entry.name_servers.clone());
             if let Some(known) = find((entry.tunnel, entry.session)) {
-                entry.shared.set_onward(known.onward());
+                entry.shared.set_other_leg(known.other_leg());
             }
         }
-        TableUpdate::Onward(ids, target) if let Some(shared) = find(*ids) => shared.set_onward(*target),
+        TableUpdate::OtherLeg(ids, target) if let Some(shared) = find(*ids) => shared.set_other_leg(*target),
         _ => {}
     }
 }

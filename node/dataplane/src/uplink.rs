@@ -123,7 +123,7 @@ pub enum UplinkAction {
         frame: Range<usize>,
     },
     /// Any frame of a tunnel-switched session.
-    Onward {
+    Switched {
         /// Index of the session it came from.
         session: u32,
         /// The session to relay the frame to.
@@ -291,8 +291,8 @@ fn classify_data(
         None if session.sequencing => return Err(DropReason::SequenceMissing),
         Some(_) | None => {}
     }
-    if let Some(to) = session.shared.onward() {
-        return Ok(UplinkAction::Onward { session: index, to, frame });
+    if let Some(to) = session.shared.other_leg() {
+        return Ok(UplinkAction::Switched { session: index, to, frame });
     }
     classify_frame(table, policy, (tunnel, index), now_ms, frame, datagram)
 }
@@ -325,7 +325,7 @@ fn classify_pseudowire(
     session.shared.note_received(now_ms);
     table.tunnel_of(session).shared.note_received(now_ms);
     let mut frame = format.header_len(transport)..datagram.len();
-    match session.shared.onward() {
+    match session.shared.other_leg() {
         _ if is_old => Err(DropReason::SequenceOld),
         _ if is_ethernet && !session.open => Err(DropReason::NotOpen),
         _ if is_ethernet => Ok(UplinkAction::Ethernet { session: index, frame }),
@@ -336,7 +336,7 @@ fn classify_pseudowire(
                 frame.start -= ADDRESS_CONTROL.len();
                 datagram[frame.start..][..ADDRESS_CONTROL.len()].copy_from_slice(&ADDRESS_CONTROL);
             }
-            Ok(UplinkAction::Onward { session: index, to, frame })
+            Ok(UplinkAction::Switched { session: index, to, frame })
         }
         None => classify_frame(table, policy, (tunnel, index), now_ms, frame, datagram),
     }

@@ -285,7 +285,7 @@ impl XdpUpdateTranslator {
     fn affected_sessions(&self, update: &TableUpdate) -> BTreeSet<SessionIds> {
         match update {
             TableUpdate::Session(entry) => BTreeSet::from([(entry.tunnel, entry.session)]),
-            TableUpdate::RemoveSession(tunnel, session) | TableUpdate::Onward((tunnel, session), _) => {
+            TableUpdate::RemoveSession(tunnel, session) | TableUpdate::OtherLeg((tunnel, session), _) => {
                 BTreeSet::from([(*tunnel, *session)])
             }
             TableUpdate::Circuit(ids, _) | TableUpdate::Attach(ids, _) => BTreeSet::from([*ids]),

@@ -125,7 +125,7 @@ impl SharedTable {
 
     /// Must be called before [`Self::follow`], and before the fast path gets the update.
     pub(crate) fn write_settings(&self, update: &TableUpdate) {
-        if let TableUpdate::Onward(..) = update {
+        if let TableUpdate::OtherLeg(..) = update {
             // Frames are switched at once, so the threads must know their target.
             self.publish();
         }
@@ -133,10 +133,10 @@ impl SharedTable {
     }
 
     pub(crate) fn follow(&self, update: TableUpdate) {
-        use TableUpdate::{Circuit, Onward, RemoveSession, RemoveTunnel, Session, Tunnel};
+        use TableUpdate::{Circuit, OtherLeg, RemoveSession, RemoveTunnel, Session, Tunnel};
         let can_wait = matches!(
             update,
-            Tunnel(_) | RemoveTunnel(_) | Session(_) | RemoveSession(..) | Circuit(..) | Onward(..)
+            Tunnel(_) | RemoveTunnel(_) | Session(_) | RemoveSession(..) | Circuit(..) | OtherLeg(..)
         );
         let mut writer = self.writer.lock();
         writer.follow(update);

@@ -6,7 +6,7 @@
 //! evicted one, so it is not applied. The local clock is not used: a request that arrives out of order is
 //! applied if the stored history reaches back to its timestamp.
 
-use holdfast_cluster::records::{FollowedOrder, Orders, SessionRow};
+use holdfast_cluster::records::{AppliedCoaRequest, AppliedCoaRequests, SessionRow};
 use serde::{Deserialize, Serialize};
 
 /// Number of CoA requests stored per session.
@@ -44,11 +44,12 @@ pub(crate) enum ReplayCheck {
 
 /// Checks a request against the history in the session's row.
 pub(crate) fn check_replay(row: &SessionRow, mark: CoaRequestId) -> ReplayCheck {
-    let Some(history) = &row.orders else {
+    let Some(history) = &row.coa_requests else {
         return ReplayCheck::New;
     };
-    let is_match = |order: &FollowedOrder| order.signature == mark.signature && order.made_at == mark.made_at;
-    let is_newer = |order: &FollowedOrder| order.made_at > mark.made_at;
+    let is_match =
+        |request: &AppliedCoaRequest| request.signature == mark.signature && request.made_at == mark.made_at;
+    let is_newer = |request: &AppliedCoaRequest| request.made_at > mark.made_at;
     // The history is full of newer requests, so this one could not be stored.
     let is_full = history.followed.len() >= REPLAY_HISTORY_MAX && history.followed.iter().all(is_newer);
     match history.followed.iter().any(is_match) {
@@ -61,8 +62,8 @@ pub(crate) fn check_replay(row: &SessionRow, mark: CoaRequestId) -> ReplayCheck 
 /// Records an applied request in the row. If the history is full, evicts the request with the oldest
 /// timestamp.
 pub(crate) fn record_applied(row: &mut SessionRow, mark: CoaRequestId) {
-    let history = row.orders.get_or_insert_with(Orders::default);
-    history.followed.push(FollowedOrder { made_at: mark.made_at, signature: mark.signature });
+    let history = row.coa_requests.get_or_insert_with(AppliedCoaRequests::default);
+    history.followed.push(AppliedCoaRequest { made_at: mark.made_at, signature: mark.signature });
     while history.followed.len() > REPLAY_HISTORY_MAX {
         let first = (0..history.followed.len()).min_by_key(|at| history.followed[*at].made_at);
         let forgotten = history.followed.remove(first.unwrap_or_default());
@@ -102,7 +103,7 @@ mod tests {
         for number in 0..REPLAY_HISTORY_MAX as u64 + 2 {
             record_applied(&mut row, request_id(100 + number as u32, number));
         }
-        assert_eq!(row.orders.as_ref().map(|orders| orders.followed.len()), Some(8));
+        assert_eq!(row.coa_requests.as_ref().map(|coa_requests| coa_requests.followed.len()), Some(8));
         // Timestamps 100 and 101 have been evicted.
         assert_eq!(check_replay(&row, request_id(100, 0)), ReplayCheck::Forgotten);
         assert_eq!(check_replay(&row, request_id(101, 1)), ReplayCheck::Forgotten);

@@ -96,11 +96,11 @@ impl LineRatePolicy {
     }
 
     fn to_row(self) -> LineRateRow {
-        let mut row = LineRateRow::default();
-        row.percent = self.percent.into();
-        row.line_type = self.line_type as u32;
-        row.overhead = self.overhead.map(u32::from);
-        row
+        LineRateRow {
+            percent: self.percent.into(),
+            line_type: self.line_type as u32,
+            overhead: self.overhead.map(u32::from),
+        }
     }
 }
 

@@ -92,7 +92,7 @@ pub fn prefetch<'a>(rows: impl Iterator<Item = &'a Arc<SessionRow>> + Clone) {
             Arc::strong_count(row),
             row.session_id,
             row.line_attributes().size_hint(),
-            row.onward.is_some(),
+            row.next_lns.is_some(),
             row.site.is_some(),
             ppp,
         ));

@@ -144,7 +144,7 @@ impl Session {
     /// Starts a session from its row. An open row resumes the open link, a terminating row finishes
     /// terminating, and any other row starts LCP. `proxy` holds the ICCN's proxy AVPs, which are available
     /// only at the first start.
-    pub fn born(
+    pub fn restore(
         now: Now,
         config: Arc<LinkConfig>,
         row: Arc<SessionRow>,

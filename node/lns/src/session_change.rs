@@ -70,7 +70,8 @@ pub struct SessionSettingsChange {
     pub classes: Option<Vec<Vec<u8>>>,
     /// Identifies the CoA request behind this change, so that a replay is not applied again.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub order: Option<CoaRequestId>,
+    #[serde(rename = "order")]
+    pub request: Option<CoaRequestId>,
     /// The change applies only while the session has this policy and these upstream and downstream rates, so that it
     /// cannot undo a concurrent CoA-Request.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,8 +87,8 @@ impl SessionSettingsChange {
     /// Returns whether the change has been applied to `row`. With a request identifier, the row must have
     /// recorded that request. Without one, the row must have all the new values.
     pub fn is_in(&self, row: &SessionRow) -> bool {
-        if let Some(order) = self.order {
-            return applied_coa_requests::check_replay(row, order) == ReplayCheck::Followed;
+        if let Some(request) = self.request {
+            return applied_coa_requests::check_replay(row, request) == ReplayCheck::Followed;
         }
         row.ppp.as_ref().is_some_and(|ppp| {
             let mut changed = ppp.clone();
@@ -99,8 +100,8 @@ impl SessionSettingsChange {
     /// Returns whether the request is too old for the replay check. It may have been applied and then
     /// superseded.
     pub fn is_outdated(&self, row: &SessionRow) -> bool {
-        self.order
-            .is_some_and(|order| applied_coa_requests::check_replay(row, order) == ReplayCheck::Forgotten)
+        self.request
+            .is_some_and(|request| applied_coa_requests::check_replay(row, request) == ReplayCheck::Forgotten)
     }
 
     /// Returns `row` with the change applied, or `None` if the session is not open or the request is not new.
@@ -109,11 +110,11 @@ impl SessionSettingsChange {
             let service = grant_row::service(row.ppp.as_ref()?.service.as_ref());
             (*expected == (service.policy, [service.rate_up, service.rate_down])).then_some(())?;
         }
-        if let Some(order) = self.order {
-            if applied_coa_requests::check_replay(&row, order) != ReplayCheck::New {
+        if let Some(request) = self.request {
+            if applied_coa_requests::check_replay(&row, request) != ReplayCheck::New {
                 return None;
             }
-            applied_coa_requests::record_applied(&mut row, order);
+            applied_coa_requests::record_applied(&mut row, request);
         }
         self.apply_to_ppp_row(row.ppp.as_mut().filter(|ppp| ppp.is_open())?);
         let line_rates = self.line_rates(&row);
@@ -268,11 +269,11 @@ mod tests {
     /// S-157: a replay of the first request after the second one has no effect.
     #[test]
     fn s_157_replayed_coa_request_is_not_applied_again() {
-        let order = |signature, rate| SessionSettingsChange {
-            order: Some(CoaRequestId { made_at: 100, signature }),
+        let request = |signature, rate| SessionSettingsChange {
+            request: Some(CoaRequestId { made_at: 100, signature }),
             ..rate_up(rate)
         };
-        let (first, second) = (order(1, 5), order(2, 6));
+        let (first, second) = (request(1, 5), request(2, 6));
         let row = first.applied(open(PppRow::default())).expect("new");
         assert!(first.is_in(&row) && !second.is_in(&row));
         let row = second.applied(row).expect("a new request in the same second");
@@ -281,8 +282,8 @@ mod tests {
         let service = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());
         assert_eq!(service.map(|service| service.rate_up), Some(6));
         let row = (3..20).fold(row, |row, signature| {
-            let mut later = order(signature, signature);
-            later.order.as_mut().expect("set").made_at += signature as u32;
+            let mut later = request(signature, signature);
+            later.request.as_mut().expect("set").made_at += signature as u32;
             later.applied(row).expect("new")
         });
         assert!(first.is_outdated(&row) && !first.is_in(&row));

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::Life;
+use holdfast_cluster::Generation;
 use holdfast_cluster::commands::{
     ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionChange, SessionKey,
 };
@@ -20,9 +20,7 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::message::Cdn;
 use holdfast_protocol::v3::iana::ACK;
-use holdfast_protocol::{
-    CloseReason, Connection, Event, ExtendedEvent, Progress, SessionId, Speeds, TunnelId,
-};
+use holdfast_protocol::{CloseReason, Connection, Event, Progress, SessionId, Speeds, TunnelId};
 
 use super::entropy::SeededRng;
 use super::proposals::PendingProposals;
@@ -103,7 +101,7 @@ struct OutputAwaitingCommit {
 #[derive(Debug)]
 pub struct Tunnel {
     id: TunnelId,
-    generation: Life,
+    generation: Generation,
     connection: Connection,
     gap: SequenceGapDetector,
     /// The count that the row has or is about to have. `None` before [`Self::count_gap_copies_in_row`].
@@ -117,7 +115,7 @@ pub struct Tunnel {
     proposed: Progress,
     proposals: PendingProposals<Arc<ChangeTunnel>, OutputAwaitingCommit>,
     /// Set after the table has refused a change. Nothing is proposed until the tunnel has a new generation
-    /// (see [`Self::life`]).
+    /// (see [`Self::generation`]).
     refused_change: Option<RefusedChange>,
     /// Sessions that must restart from their rows. Until then their proposed rows are ignored, because they
     /// build on a refused row.
@@ -204,7 +202,7 @@ impl Tunnel {
     }
 
     /// Returns the tunnel's generation, a fencing token: the table refuses changes that carry any other.
-    pub fn life(&self) -> Life {
+    pub fn generation(&self) -> Generation {
         self.generation
     }
 
@@ -410,25 +408,8 @@ impl Tunnel {
     }
 
     fn handle_events(&mut self, now: Now) {
-        while let Some(event) = self.connection.poll_extended_event() {
-            match event {
-                ExtendedEvent::Basic(event) => self.on_event(now, event),
-                ExtendedEvent::OutgoingCallRequested { peer, ocrq } => {
-                    self.on_outgoing_call_requested(now, peer, &ocrq)
-                }
-                ExtendedEvent::OutgoingCallConnected { local, peer, occn } => {
-                    self.on_outgoing_call_connected(now, local, peer, &occn)
-                }
-                ExtendedEvent::CircuitStatus { local } => self.on_circuit_status(local),
-                ExtendedEvent::SpeedsChanged { local, speeds } => self.on_speeds_changed(local, speeds),
-                ExtendedEvent::DigestRefused(error) => self.count(TunnelCounter::DigestRefused(error)),
-                ExtendedEvent::PseudowireRefused(result) => {
-                    self.count(TunnelCounter::CallReceived);
-                    self.commands.push_back(Command::PseudowireRefused(result));
-                }
-                // The connection reports other kinds of event only if they have been enabled.
-                _ => {}
-            }
+        while let Some(event) = self.connection.poll_event() {
+            self.on_event(now, event);
         }
     }
 
@@ -465,6 +446,17 @@ impl Tunnel {
             }
             Event::Fault(fault) => self.on_fault(&fault),
             Event::CallAnswered { local, peer } => self.on_call_answered(now, local, peer),
+            Event::OutgoingCallRequested { peer, ocrq } => self.on_outgoing_call_requested(now, peer, &ocrq),
+            Event::OutgoingCallConnected { local, peer, occn } => {
+                self.on_outgoing_call_connected(now, local, peer, &occn)
+            }
+            Event::CircuitStatus { local } => self.on_circuit_status(local),
+            Event::SpeedsChanged { local, speeds } => self.on_speeds_changed(local, speeds),
+            Event::DigestRefused(error) => self.count(TunnelCounter::DigestRefused(error)),
+            Event::PseudowireRefused(result) => {
+                self.count(TunnelCounter::CallReceived);
+                self.commands.push_back(Command::PseudowireRefused(result));
+            }
             // These events need no handling. Everything that the row needs is in the connection's state.
             Event::Finished
             | Event::CallClosed { local: None, .. }

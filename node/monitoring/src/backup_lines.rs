@@ -110,7 +110,7 @@ impl Monitor {
         };
         if let Some(members) = &self.node.members {
             for message in report.encode().map(|part| Topic::LinesHeard.encode(&part)) {
-                members.peers().order_all(&message);
+                members.peers().broadcast(&message);
             }
         }
         report
@@ -162,9 +162,9 @@ impl Monitor {
         };
         let engine = &self.node.engine;
         if self.node.table.published().tracer.is_active() {
-            sessions.iter().for_each(|id| engine.order_session((tunnel, *id), SessionCommand::Trace(text)));
+            sessions.iter().for_each(|id| engine.command_session((tunnel, *id), SessionCommand::Trace(text)));
         }
-        engine.order_tunnel(tunnel, TunnelCommand::MarkLines(sessions, silence));
+        engine.command_tunnel(tunnel, TunnelCommand::MarkLines(sessions, silence));
     }
 
     fn send_checks(&self, burst: &[(SessionIds, &[LineCheck])]) {

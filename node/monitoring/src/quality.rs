@@ -167,8 +167,8 @@ impl LineQualityHandle {
     }
 
     fn send(&self, to: NodeId, message: &Message) -> bool {
-        let order = Frame::Order(Topic::Quality.encode(&message.to_bytes()));
-        self.common.members.as_ref().is_some_and(|members| members.peers().send(to, order))
+        let frame = Frame::Message(Topic::Quality.encode(&message.to_bytes()));
+        self.common.members.as_ref().is_some_and(|members| members.peers().send(to, frame))
     }
 }
 
@@ -188,7 +188,7 @@ impl TopicHandler for LineQualityHandle {
             Message::Chunk(chunk) => self.events.try_send(writer::Event::Chunk(from, chunk)).is_ok(),
             Message::Receipt(receipt) => self.events.try_send(writer::Event::Receipt(from, receipt)).is_ok(),
         };
-        self.common.metrics.add(Counter::OrdersDropped, u64::from(!is_taken));
+        self.common.metrics.add(Counter::CommandsDropped, u64::from(!is_taken));
         Some(())
     }
 }

@@ -202,7 +202,7 @@ impl Timeline {
             self.save_soon();
         }
         if let Some((members, entry)) = self.common.members.as_ref().zip(kept) {
-            members.peers().order_all(&observer::encode(&exchange::Message::New(entry)));
+            members.peers().broadcast(&observer::encode(&exchange::Message::New(entry)));
         }
     }
 

@@ -493,8 +493,8 @@ impl ApiBackend for NodeBackend {
         self.reload_on_request().await
     }
 
-    async fn cluster(&self, order: ClusterOperation) -> Result<ClusterStatus, ApiError> {
-        drain_and_rebalance::execute(&self.shared, &self.process, order).await
+    async fn cluster(&self, operation: ClusterOperation) -> Result<ClusterStatus, ApiError> {
+        drain_and_rebalance::execute(&self.shared, &self.process, operation).await
     }
 
     async fn configuration(&self, operation: ConfigOperation) -> Result<Reply, ApiError> {
@@ -548,13 +548,13 @@ impl ApiBackend for NodeBackend {
             }
             InjectedFault::ActorPanic(TunnelOrSessionId::Tunnel(tunnel)) => {
                 shared.directory.tunnel(tunnel).ok_or_else(missing)?;
-                let order = TunnelCommand::InjectPanic;
-                shared.engine.order_tunnel(tunnel, order);
+                let operation = TunnelCommand::InjectPanic;
+                shared.engine.command_tunnel(tunnel, operation);
             }
             InjectedFault::ActorPanic(TunnelOrSessionId::Session(tunnel, session)) => {
                 shared.directory.session(tunnel, session).ok_or_else(missing)?;
-                let order = SessionCommand::InjectPanic;
-                shared.engine.order_session((tunnel, session), order);
+                let operation = SessionCommand::InjectPanic;
+                shared.engine.command_session((tunnel, session), operation);
             }
         }
         Ok(())

@@ -170,8 +170,8 @@ const fn reason(one: &ServiceProblem) -> &'static str {
     match one {
         ServiceProblem::Isolated => REASONS[0],
         ServiceProblem::NoQuorum => REASONS[1],
-        ServiceProblem::NoWayToLacs => REASONS[2],
-        ServiceProblem::NoWayToCore => REASONS[3],
+        ServiceProblem::NoRouteToLacs => REASONS[2],
+        ServiceProblem::NoRouteToCore => REASONS[3],
         ServiceProblem::NotAnnounced(_) => REASONS[4],
         ServiceProblem::Stalling => REASONS[5],
         ServiceProblem::Hung => REASONS[6],

@@ -103,7 +103,7 @@ pub async fn attach(dataplane: &Dataplane, report: impl Fn(String)) {
     // The fast path starts using a NIC when a next hop replies through it, which shows that the switch
     // forwards again.
     let until = Instant::now() + OPEN_TIMEOUT;
-    let is_open = |name: &String| fast.standing().cards.contains(name);
+    let is_open = |name: &String| fast.standing().nics.contains(name);
     while !carriers.reset.iter().all(is_open) && Instant::now() < until {
         fast.wake();
         sleep(POLL_INTERVAL).await;

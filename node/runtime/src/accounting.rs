@@ -39,10 +39,10 @@ use std::time::Duration;
 
 use holdfast_aaa::accounting::sender::{Command, IgnoredRecordWarning};
 use holdfast_aaa::accounting::{RequestKey, server_group};
-use holdfast_cluster::commands::{Acknowledge, ExtendedCommand};
+use holdfast_cluster::commands::{self, Acknowledge};
 use holdfast_cluster::limits::outbox_max;
 use holdfast_cluster::records::AccountingKind;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_config::values::duration;
 use holdfast_io::clock;
 use holdfast_io::tasks::{self, Phase, Task, Tasks};
@@ -72,7 +72,7 @@ enum DeliveryJobResult {
     Sent(RequestKey, AccountingOutcome),
     Acknowledged(Vec<u64>, bool),
     /// The members were asked for the counters of these Stops; `false` if too few answered.
-    Gathered(Vec<Arc<Owed>>, bool),
+    Gathered(Vec<Arc<PendingRecord>>, bool),
     /// See [`OutboxDelivery::handle_finalized`].
     Finalized(Vec<u64>, Option<StoredStops>),
     /// See [`CounterCheckpoint::interim_totals`].
@@ -288,19 +288,19 @@ impl AccountingDeliveryTask {
             }
             Command::Acknowledge(sequences) => {
                 let acknowledge = Acknowledge { sequences: sequences.clone() };
-                let verdict = self.propose(acknowledge.into());
-                self.work.spawn(async move { DeliveryJobResult::Acknowledged(sequences, verdict.await) });
+                let result = self.propose(acknowledge.into());
+                self.work.spawn(async move { DeliveryJobResult::Acknowledged(sequences, result.await) });
             }
         }
     }
 
     /// Proposes a command and returns whether the table accepted it. A timeout also gives `false`.
-    fn propose(&self, command: ExtendedCommand) -> impl Future<Output = bool> + Send + use<> {
-        let (reply, verdict) = oneshot::channel();
-        self.common.table.propose_extended(ProposalReplyTarget::Waiter(reply), command);
+    fn propose(&self, command: commands::Command) -> impl Future<Output = bool> + Send + use<> {
+        let (reply, result) = oneshot::channel();
+        self.common.table.propose(ProposalReplyTarget::Waiter(reply), command);
         async move {
-            let verdict = tokio::time::timeout(PROPOSAL_TIMEOUT, verdict).await;
-            matches!(verdict, Ok(Ok(verdict)) if verdict.is_accepted())
+            let result = tokio::time::timeout(PROPOSAL_TIMEOUT, result).await;
+            matches!(result, Ok(Ok(result)) if result.is_accepted())
         }
     }
 
@@ -369,9 +369,9 @@ impl AccountingDeliveryTask {
 }
 
 fn log_unanswered_record(notice: &IgnoredRecordWarning) {
-    let (session, group) = (&notice.owed.session.acct_session_id, &notice.group);
-    let user = EscapedText(notice.owed.session.user().unwrap_or_default());
-    let kind = match notice.owed.kind {
+    let (session, group) = (&notice.pending_record.session.acct_session_id, &notice.group);
+    let user = EscapedText(notice.pending_record.session.user().unwrap_or_default());
+    let kind = match notice.pending_record.kind {
         AccountingKind::Start => "Start",
         AccountingKind::Stop => "Stop",
     };

@@ -49,7 +49,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::liveness::{Health, Service};
-use holdfast_cluster::ways::{Extent, Ways};
+use holdfast_cluster::reachability::{Extent, Reachability};
 use holdfast_cluster::{NodeId, Timers, replica};
 use tokio::sync::mpsc;
 
@@ -93,9 +93,9 @@ pub struct Members {
     /// The index of the last Raft log entry that all nodes which still forward have applied.
     pub(crate) horizon: AtomicU64,
     /// This node's reachability of the LACs and the core, which it reports to the other members.
-    pub(crate) own_reach: ArcSwap<Ways>,
+    pub(crate) own_reach: ArcSwap<Reachability>,
     /// The reachability that each live member reports, including this node.
-    pub(crate) reach: ArcSwap<BTreeMap<NodeId, Ways>>,
+    pub(crate) reach: ArcSwap<BTreeMap<NodeId, Reachability>>,
     /// How well each member can serve subscribers. Tunnel groups go to the members with the highest level.
     pub(crate) services: ArcSwap<BTreeMap<NodeId, Service>>,
     /// The live members whose disks are full.
@@ -177,7 +177,7 @@ impl Members {
         self.peer_state.consistency.reconfigure(agreement);
         self.peers.set_configuration(agreement.encode());
         // A member that misses this message gets the digests with the next Hello.
-        self.peers.order_all(&agreement.encode());
+        self.peers.broadcast(&agreement.encode());
     }
 
     /// Takes `[cluster] failure_timeout` from the configuration.
@@ -233,7 +233,7 @@ impl Members {
         if node == me {
             self.peer_state.handle_drain();
         } else {
-            self.peers.send(node, Frame::Order(pending_handovers::HandoverMessage::Drained.encode()));
+            self.peers.send(node, Frame::Message(pending_handovers::HandoverMessage::Drained.encode()));
         }
     }
 
@@ -308,12 +308,12 @@ impl Members {
     }
 
     /// Returns the CoA and Disconnect requests that are forwarded between nodes.
-    pub fn remote_orders(&self) -> &RemoteCommandQueue {
+    pub fn remote_commands(&self) -> &RemoteCommandQueue {
         &self.peer_state.remote_commands
     }
 
     /// Returns a warning for each problem with the network paths between members.
-    pub fn way_warnings(&self) -> Vec<holdfast_management::api::Condition> {
+    pub fn route_warnings(&self) -> Vec<holdfast_management::api::Condition> {
         self.peer_state.heartbeats.warnings()
     }
 
@@ -322,7 +322,7 @@ impl Members {
     pub fn is_removed(&self, node: NodeId) -> bool {
         let group = self.group.load();
         let is_excluded = !group.voters.is_empty() && !group.contains(node);
-        is_excluded || (self.is_lonely() && self.peer_state.leader_commands.no_member_says().is_some())
+        is_excluded || (self.lacks_quorum() && self.peer_state.leader_commands.no_member_says().is_some())
     }
 
     /// Returns the end of this node's lease. Until then, it may send frames that do not wait for a commit.
@@ -347,7 +347,7 @@ impl Members {
     }
 
     /// Whether there has been no quorum or no leader for a while, so that nothing can be acknowledged here.
-    pub fn is_lonely(&self) -> bool {
+    pub fn lacks_quorum(&self) -> bool {
         self.lacks_quorum.load(Relaxed)
     }
 
@@ -368,12 +368,12 @@ impl Members {
     }
 
     /// Sets this node's reachability, which is then reported to the other members.
-    pub fn set_ways(&self, reach: Ways) {
+    pub fn set_reachability(&self, reach: Reachability) {
         self.own_reach.store(Arc::new(reach));
     }
 
     /// Returns the reachability of a live member, which may be this node.
-    pub fn ways(&self, node: NodeId) -> Ways {
+    pub fn reachability(&self, node: NodeId) -> Reachability {
         self.reach.load().get(&node).copied().unwrap_or_default()
     }
 
@@ -445,7 +445,7 @@ impl Members {
     /// Notifies the other members that this node is stopping.
     pub fn announce_stop(&self) {
         // A member that misses this message detects the stop when the node is gone.
-        self.peers.order_all(&pending_handovers::HandoverMessage::Stopping.encode());
+        self.peers.broadcast(&pending_handovers::HandoverMessage::Stopping.encode());
     }
 
     /// Takes the receiver for other members' handover requests. Later calls return `None`.
@@ -462,7 +462,7 @@ impl Members {
     pub fn knock(&self) {
         let request = JoinRequest { boot: self.peers.boot(), has_lost: false };
         // The caller repeats the request, so a lost one does no harm.
-        self.peers.order_all(&request.encode());
+        self.peers.broadcast(&request.encode());
     }
 
     /// Returns whether a member is a witness, which owns no groups.

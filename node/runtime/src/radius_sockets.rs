@@ -251,9 +251,9 @@ impl RadiusWorker {
             let deadline = self.client.lock().poll_timeout().filter(|at| *at <= next_tick);
             tokio::select! {
                 _ = beats.tick() => self.report_progress(),
-                order = commands.recv() => match order {
+                command = commands.recv() => match command {
                     Some(ThreadCommand::Watch(given)) => self.progress = Some(given),
-                    Some(order) => self.on_command(order),
+                    Some(command) => self.on_command(command),
                     None => return,
                 },
                 Some(arrival) = self.event_rx.recv() => self.on_socket_event(arrival),
@@ -273,20 +273,20 @@ impl RadiusWorker {
         }
     }
 
-    fn on_command(&mut self, order: ThreadCommand) {
+    fn on_command(&mut self, command: ThreadCommand) {
         let now = clock::since_boot();
         let mut client = self.client.lock();
         if let Some(settings) = self.settings.lock().take() {
             client.configure(now, settings);
         }
-        if let ThreadCommand::Check(wanted) = &order {
+        if let ThreadCommand::Check(wanted) = &command {
             client.check(now, &mut random, wanted);
         }
-        if let ThreadCommand::Test(config) = &order {
+        if let ThreadCommand::Test(config) = &command {
             client.send_test_logins(now, &mut random, &config.radius);
         }
         drop(client);
-        let ThreadCommand::Request(request, callback) = order else {
+        let ThreadCommand::Request(request, callback) = command else {
             return;
         };
         let token = request.token;

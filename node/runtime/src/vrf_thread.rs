@@ -159,7 +159,7 @@ impl Poller {
         };
         let current = Vec::from_iter(self.config.vrfs.iter().map(report));
         if current != self.reported || clock::since_boot() >= self.report_due {
-            reports::encode(&current).for_each(|message| members.peers().order_all(&message));
+            reports::encode(&current).for_each(|message| members.peers().broadcast(&message));
             (self.reported, self.report_due) = (current, clock::since_boot() + REPORT_INTERVAL);
         }
     }

@@ -14,9 +14,7 @@ use holdfast_protocol::header::{self, DataHeader, Packet};
 use holdfast_protocol::iana::{bearer, call_result, framing, stop_result};
 use holdfast_protocol::message::{Cdn, Iccn, Icrq, Ocrq};
 use holdfast_protocol::v3::{self, Transport};
-use holdfast_protocol::{
-    Connection, Dial, Event, ExtendedEvent, Secret, SessionId, Settings, State, TunnelId,
-};
+use holdfast_protocol::{Connection, Dial, Event, Secret, SessionId, Settings, State, TunnelId};
 
 use super::encryption::MppeCipherState;
 use super::ping::{PingAction, Pinger};
@@ -237,14 +235,13 @@ impl TestCall {
     /// Processes all pending events of the tunnel, the PPP client and the pings.
     fn process_events(&mut self, now: Duration) {
         loop {
-            while let Some(event) = self.connection.poll_extended_event() {
+            while let Some(event) = self.connection.poll_event() {
                 match event {
-                    ExtendedEvent::Basic(event) => self.handle_tunnel_event(now, event),
-                    ExtendedEvent::OutgoingCallConnected { local, peer, occn } => {
+                    Event::OutgoingCallConnected { local, peer, occn } => {
                         self.data_ns = occn.sequencing_required.then_some(0);
                         self.handle_tunnel_event(now, Event::CallAnswered { local, peer });
                     }
-                    ExtendedEvent::DigestRefused(error) if self.step == TestCallStep::Tunnel => {
+                    Event::DigestRefused(error) if self.step == TestCallStep::Tunnel => {
                         self.fail(
                             now,
                             FailureReason::Unreachable(format!(
@@ -252,7 +249,7 @@ impl TestCall {
                             )),
                         );
                     }
-                    _ => {}
+                    event => self.handle_tunnel_event(now, event),
                 }
             }
             // Send control messages before any PPP frame, so that the session already exists on the LNS.
@@ -336,12 +333,7 @@ impl TestCall {
                 let has_secret = self.plan.secret.is_some();
                 self.handle_session_closed(now, FailureReason::Tunnel { end, has_secret });
             }
-            Event::Finished
-            | Event::CallRequested { .. }
-            | Event::CallConnected { .. }
-            | Event::WanErrors { .. }
-            | Event::SetLinkInfo { .. }
-            | Event::Fault(_) => {}
+            _ => {}
         }
     }
 

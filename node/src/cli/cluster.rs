@@ -78,7 +78,7 @@ pub(crate) enum ClusterCommand {
     /// subscribers while it waits. To wait and then stop the node, use `holdfast shutdown --in-turn`.
     Turn {
         #[command(flatten)]
-        patience: wait_for_turn::LockTimeoutArgs,
+        lock_timeout: wait_for_turn::LockTimeoutArgs,
         #[command(flatten)]
         node: NodeArgs,
     },
@@ -155,15 +155,15 @@ fn revoke(RevokeArgs { certificate, asked }: RevokeArgs) -> Result<(), CliError>
 
 /// Runs a subcommand of `holdfast cluster`.
 pub(super) fn run(command: ClusterCommand) -> Result<(), CliError> {
-    let (order, node_args) = match command {
+    let (operation, node_args) = match command {
         ClusterCommand::Init(args) => return init(&args),
         ClusterCommand::Certificate(args) => return certificate::certificate(&args),
         ClusterCommand::Secrets(args) => return kubernetes::secrets(&args),
         ClusterCommand::Lost(args) => return kubernetes::lost(&args),
         ClusterCommand::Promote(args) => return promote::promote(&args),
         ClusterCommand::Recover(args) => return recover::recover(&args),
-        ClusterCommand::Turn { patience, node } => {
-            return wait_for_turn::wait(&node, patience, std::time::Instant::now()).map(drop);
+        ClusterCommand::Turn { lock_timeout, node } => {
+            return wait_for_turn::wait(&node, lock_timeout, std::time::Instant::now()).map(drop);
         }
         ClusterCommand::Finalize(node_args) => return finalize::finalize(&node_args.node, node_args.json),
         ClusterCommand::Revoke(args) => return revoke(args),
@@ -182,5 +182,5 @@ pub(super) fn run(command: ClusterCommand) -> Result<(), CliError> {
         }
         ClusterCommand::Rebalance(node_args) => (ClusterOperation::Rebalance, node_args),
     };
-    status_and_changes::send_command(&node_args.node, order, node_args.json)
+    status_and_changes::send_command(&node_args.node, operation, node_args.json)
 }

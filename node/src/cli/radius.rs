@@ -277,7 +277,7 @@ fn send_access_request(
         groups: groups.iter().map(|group| group.as_str().into()).collect(),
         purpose: AuthOrAccounting::Access,
         content,
-        patience: config.aaa.patience,
+        timeout: config.aaa.patience,
         wanted: None,
         lac: None,
     };

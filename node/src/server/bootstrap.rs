@@ -59,7 +59,7 @@ pub(crate) async fn should_join(
     loop {
         let boot = rand::random();
         let ours = ConfigDigests::of(config).encode();
-        let fresh = Lineage { generation: 0, fresh: true };
+        let fresh = Lineage { recovery_id: 0, fresh: true };
         let Some(peers) = PeersConfig::of(config, boot, ours, fresh, metrics.clone()) else {
             return Ok(false);
         };
@@ -96,7 +96,7 @@ async fn wait_for_decision(
         waits.set_wait_reason(finding.wait_reason(me));
         if finding == BootstrapDecision::LostDisk {
             let join = JoinRequest { boot, has_lost: true };
-            peers.order_all(&join.encode());
+            peers.broadcast(&join.encode());
         }
         if matches!(finding, BootstrapDecision::Bootstrap | BootstrapDecision::Join)
             || Instant::now() >= until

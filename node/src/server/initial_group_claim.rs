@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::{NodeId, Verdict};
+use holdfast_cluster::{ApplyResult, NodeId};
 use holdfast_config::Config;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::handle::{TAKE_TIMEOUT, is_taken, take_command};
@@ -87,41 +87,41 @@ async fn take_once(
     in_cluster: bool,
     late: &mut LateAttempts,
 ) -> Result<Option<u64>, String> {
-    let Some((take, generation)) =
-        table.ask(move |table| (take_command(table, node, in_cluster), table.generation())).await
+    let Some((take, recovery_id)) =
+        table.ask(move |table| (take_command(table, node, in_cluster), table.recovery_id())).await
     else {
         return Ok(None);
     };
     if let Some(incarnation) = late.accepted(take.incarnation) {
         return Ok(Some(incarnation));
     }
-    table.published().set_generation(generation);
-    let (incarnation, (waiter, mut result)) = (take.incarnation, oneshot::channel());
+    table.published().set_recovery_id(recovery_id);
+    let (incarnation, (waiter, mut reply)) = (take.incarnation, oneshot::channel());
     table.propose(ProposalReplyTarget::Waiter(waiter), take);
-    let Ok(verdict) = timeout(TAKE_TIMEOUT, &mut result).await else {
-        late.0.push((incarnation, result));
+    let Ok(result) = timeout(TAKE_TIMEOUT, &mut reply).await else {
+        late.0.push((incarnation, reply));
         return Ok(None);
     };
-    let is_taken = is_taken(verdict.ok()).map_err(|refusal| refusal.to_string())?;
+    let is_taken = is_taken(result.ok()).map_err(|refusal| refusal.to_string())?;
     Ok(is_taken.then_some(incarnation))
 }
 
 /// The attempts that have timed out but may still be accepted, each with its incarnation. Another claim after such a
 /// success would be just as slow, and would make a node's first start look like a restart.
 #[derive(Default)]
-struct LateAttempts(Vec<(u64, oneshot::Receiver<Verdict>)>);
+struct LateAttempts(Vec<(u64, oneshot::Receiver<ApplyResult>)>);
 
 impl LateAttempts {
     /// Returns the incarnation of an accepted attempt. Forgets those that a claim with `next` supersedes.
     fn accepted(&mut self, next: u64) -> Option<u64> {
         let mut accepted = None;
         self.0.retain_mut(|(incarnation, result)| match result.try_recv() {
-            Ok(Verdict::Accepted { .. }) => {
+            Ok(ApplyResult::Accepted { .. }) => {
                 accepted = Some(*incarnation);
                 false
             }
             Err(TryRecvError::Empty) => *incarnation == next,
-            Ok(Verdict::Refused(_)) | Err(TryRecvError::Closed) => false,
+            Ok(ApplyResult::Refused(_)) | Err(TryRecvError::Closed) => false,
         });
         accepted
     }
@@ -137,7 +137,7 @@ mod tests {
             let (table, result) = oneshot::channel();
             let mut late = LateAttempts(vec![(1, result)]);
             assert_eq!(late.accepted(proposed_meanwhile), None);
-            let _ = table.send(Verdict::Accepted { index: 7 });
+            let _ = table.send(ApplyResult::Accepted { index: 7 });
             assert_eq!(late.accepted(2), expected);
         }
     }

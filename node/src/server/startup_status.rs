@@ -295,8 +295,8 @@ impl ApiBackend for StartupCommandHandler {
         self.refusal()
     }
 
-    async fn cluster(&self, order: ClusterOperation) -> Result<ClusterStatus, ApiError> {
-        match (order, self.0.loaded.get(), self.0.members.get()) {
+    async fn cluster(&self, operation: ClusterOperation) -> Result<ClusterStatus, ApiError> {
+        match (operation, self.0.loaded.get(), self.0.members.get()) {
             (ClusterOperation::Promote { force }, Some((config, table)), Some(members)) => {
                 PromotionCandidate { config, members, table }.promote(force).await
             }

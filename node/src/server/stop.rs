@@ -148,8 +148,8 @@ impl RunningNode {
         let live = self.shared.directory.live_tunnels();
         for tunnel in live.into_iter().filter(|tunnel| published.owns(*tunnel)) {
             let result = ResultCode::new(stop_result::SHUTTING_DOWN);
-            let order = TunnelCommand::Close(result, terminate_cause::NAS_REBOOT);
-            self.shared.engine.order_tunnel(tunnel, order);
+            let command = TunnelCommand::Close(result, terminate_cause::NAS_REBOOT);
+            self.shared.engine.command_tunnel(tunnel, command);
         }
     }
 

@@ -12,7 +12,7 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::iana::call_result;
 use holdfast_protocol::message::{Cdn, Occn};
-use holdfast_protocol::{Connection, Event, ExtendedEvent, Secret, SessionId, Settings, State, TunnelId};
+use holdfast_protocol::{Connection, Event, Secret, SessionId, Settings, State, TunnelId};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -76,12 +76,10 @@ impl OutgoingCallLac {
             }
         }
         self.connection.handle_timeout(now);
-        while let Some(event) = self.connection.poll_extended_event() {
+        while let Some(event) = self.connection.poll_event() {
             match event {
-                ExtendedEvent::OutgoingCallRequested { peer, ocrq } => {
-                    self.dial(now, peer, ocrq.called_number)
-                }
-                ExtendedEvent::Basic(Event::CallClosed { .. }) => self.call = None,
+                Event::OutgoingCallRequested { peer, ocrq } => self.dial(now, peer, ocrq.called_number),
+                Event::CallClosed { .. } => self.call = None,
                 _ => {}
             }
         }

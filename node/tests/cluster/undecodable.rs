@@ -1,7 +1,7 @@
 //! Tests a session that the node cannot decode, because its stored record has a mandatory extension from a
 //! later release.
 
-use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange};
+use holdfast_cluster::commands::{ChangeTunnel, Command, ExtensionChange};
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use nix::sys::signal::Signal;
@@ -18,12 +18,12 @@ fn extend(cluster: &TestCluster) {
     let (session, _) = tunnel.sessions().find(|(_, row)| row.user() == Some(b"257")).expect("it was online");
     let change = ChangeTunnel {
         tunnel_id: id.get().into(),
-        life: replica.table().current_life(tunnel.row()).get(),
+        generation: replica.table().current_generation(tunnel.row()).get(),
         revision: tunnel.row().revision + 1,
         ..ChangeTunnel::default()
     };
     let entry = ExtensionChange::set_encoded(9_000, true, Vec::new()).of_session(session);
-    replica.propose_extended(1, ExtendedCommand::from(change).with_extensions(vec![entry])).expect("room");
+    replica.propose(1, Command::from(change).with_extensions(vec![entry])).expect("room");
     replica.advance().expect("the disk works");
 }
 

@@ -115,7 +115,7 @@ impl Keyring {
                 keys.clone()
             };
             if let Some(members) = &self.common.members {
-                members.peers().order_all(&Topic::Keyring.encode(json!(keys).to_string().as_bytes()));
+                members.peers().broadcast(&Topic::Keyring.encode(json!(keys).to_string().as_bytes()));
             }
             if keys != stored {
                 let (file, text) = (config.node.data_dir.join(FILE), json!(keys).to_string());

@@ -31,7 +31,6 @@ impl RetransmitTiming {
 
 /// The oldest unacknowledged message, when its retransmission timer has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Overdue {
     /// The message's Ns.
     pub ns: u16,

@@ -153,7 +153,7 @@ impl Connection {
         let peer = icrq.assigned_session_id;
         self.close_call_with_reused_id(now, peer);
         self.calls.add_request(peer, Direction::Incoming);
-        self.push_event(Event::CallRequested { peer, icrq: Box::new(icrq) });
+        self.events.push_back(Event::CallRequested { peer, icrq: Box::new(icrq) });
     }
 
     /// Handles an ICRP or OCRP, in which the peer assigns the session ID `peer`.
@@ -178,7 +178,7 @@ impl Connection {
 
     pub(super) fn on_iccn(&mut self, now: Duration, session: Option<SessionId>, iccn: Box<Iccn>) {
         if let Some((local, _)) = self.on_connected(now, session, MessageType::Iccn) {
-            self.push_event(Event::CallConnected { local, iccn });
+            self.events.push_back(Event::CallConnected { local, iccn });
         }
     }
 
@@ -244,7 +244,7 @@ impl Connection {
 
     pub(super) fn on_wen(&mut self, session: Option<SessionId>, errors: CallErrors) {
         if let Some(local) = self.existing_session(session) {
-            self.push_event(Event::WanErrors { local, errors });
+            self.events.push_back(Event::WanErrors { local, errors });
         }
     }
 
@@ -254,7 +254,7 @@ impl Connection {
             return;
         };
         if self.calls.get(local).is_some_and(|call| call.role == CallRole::Lac) {
-            self.push_event(Event::SetLinkInfo { local, accm });
+            self.events.push_back(Event::SetLinkInfo { local, accm });
         }
     }
 
@@ -386,7 +386,7 @@ impl Connection {
         };
         call.deadline = None;
         self.calls.insert(local, call);
-        self.push_event(Event::CallAnswered { local, peer });
+        self.events.push_back(Event::CallAnswered { local, peer });
         if dial.random_vector.is_some() && self.settings.secret.is_none() {
             // Without a secret the response cannot be hidden, so omit all proxy AVPs.
             dial.iccn.proxy = Proxy::default();
@@ -418,7 +418,7 @@ impl Connection {
     }
 
     fn report_call_closed(&mut self, local: Option<SessionId>, peer: Option<SessionId>, reason: CallEnd) {
-        self.push_event(Event::CallClosed { local, peer, reason });
+        self.events.push_back(Event::CallClosed { local, peer, reason });
     }
 
     pub(super) fn refuse(&mut self, peer: SessionId, result: ResultCode) {

@@ -118,7 +118,7 @@ impl Connection {
     }
 
     fn handle_fault(&mut self, now: Duration, session: Option<SessionId>, fault: Fault) {
-        self.push_event(Event::Fault(fault.clone()));
+        self.events.push_back(Event::Fault(fault.clone()));
         match fault.reaction() {
             Reaction::Drop => {}
             Reaction::StopTunnel(result) => {

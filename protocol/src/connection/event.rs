@@ -65,14 +65,6 @@ pub enum Event {
     },
     /// An invalid message arrived. The connection has already reacted, so this is only for logs and metrics.
     Fault(Fault),
-}
-
-/// An [`Event`], or one of the events that were added later. `Event` is exhaustive and cannot gain variants.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ExtendedEvent {
-    /// An event of the tunnel, of an incoming call, or of any call.
-    Basic(Event),
     /// LAC: the peer requests an outgoing call. Answer with `accept_outgoing_call` or `reject_call` before
     /// persisting the connection's state, because unanswered requests do not survive a restore.
     OutgoingCallRequested {

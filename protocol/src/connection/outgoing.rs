@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::calls::general_call_error;
-use super::{CallError, Connection, ExtendedEvent};
+use super::{CallError, Connection, Event};
 use crate::call::{CallAction, CallInput, CallRequest, CallRole, Direction};
 use crate::iana::{MessageType, error_code};
 use crate::ids::SessionId;
@@ -14,7 +14,7 @@ use crate::message::{Message, Occn, Ocrp, Ocrq};
 
 impl Connection {
     /// LNS: asks the peer to dial a number, as soon as the tunnel is open. The outcome is
-    /// [`ExtendedEvent::OutgoingCallConnected`] or [`crate::Event::CallClosed`].
+    /// [`Event::OutgoingCallConnected`] or [`crate::Event::CallClosed`].
     ///
     /// The connection sets the session ID, and clears the bearer and framing types that the peer has not
     /// announced. The call is cleared with result 10 if the OCCN does not arrive within
@@ -28,9 +28,8 @@ impl Connection {
         self.request_call(now, local, CallRequest::Outgoing(ocrq))
     }
 
-    /// LAC: reports each OCRQ as [`ExtendedEvent::OutgoingCallRequested`] from now on, instead of refusing
-    /// it. The application must read events with [`Self::poll_extended_event`], and must call this again
-    /// after a restore.
+    /// LAC: reports each OCRQ as [`Event::OutgoingCallRequested`] from now on, instead of refusing
+    /// it. The application must call this again after a restore.
     pub fn report_outgoing_calls(&mut self) {
         self.reports_outgoing_calls = true;
     }
@@ -70,12 +69,12 @@ impl Connection {
         }
         self.calls.add_request(peer, Direction::Outgoing);
         let ocrq = Box::new(ocrq);
-        self.events.push_back(ExtendedEvent::OutgoingCallRequested { peer, ocrq });
+        self.events.push_back(Event::OutgoingCallRequested { peer, ocrq });
     }
 
     pub(super) fn on_occn(&mut self, now: Duration, session: Option<SessionId>, occn: Occn) {
         if let Some((local, peer)) = self.on_connected(now, session, MessageType::Occn) {
-            self.events.push_back(ExtendedEvent::OutgoingCallConnected { local, peer, occn });
+            self.events.push_back(Event::OutgoingCallConnected { local, peer, occn });
         }
     }
 

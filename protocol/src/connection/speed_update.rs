@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use super::{CallError, Connection, Event, ExtendedEvent};
+use super::{CallError, Connection, Event};
 use crate::avp::{Avp, Avps, Fault, FaultKind, HidingError, unhide};
 use crate::call::{CallRole, CallState};
 use crate::header::ControlHeader;
@@ -77,11 +77,10 @@ impl Connection {
             };
             match update {
                 Ok((id, speeds)) => {
-                    let event =
-                        self.answered_call(id).map(|local| ExtendedEvent::SpeedsChanged { local, speeds });
+                    let event = self.answered_call(id).map(|local| Event::SpeedsChanged { local, speeds });
                     self.events.extend(event);
                 }
-                Err(kind) => self.push_event(Event::Fault(Fault {
+                Err(kind) => self.events.push_back(Event::Fault(Fault {
                     message: None,
                     kind,
                     assigned_tunnel: None,

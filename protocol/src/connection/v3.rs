@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::event::{CallEnd, CallError, CloseReason, ExtendedEvent};
+use super::event::{CallEnd, CallError, CloseReason, Event};
 use super::settings::Peer;
 use super::state::{Input, State};
 use super::{
@@ -249,7 +249,7 @@ impl Connection {
         match v3.control.verify(&header, &v3.secrets, is_established) {
             Ok(key) => v3.hiding = key,
             Err(error) => {
-                self.events.push_back(ExtendedEvent::DigestRefused(error));
+                self.events.push_back(Event::DigestRefused(error));
                 return Err(DropReason::NotControl);
             }
         }
@@ -330,7 +330,7 @@ impl Connection {
         v3.wires.sweep(&self.calls);
         let Some(handle) = v3.wires.put(wire) else { return };
         if let (Err(result), Ok(())) = (validated, attributes.check()) {
-            self.events.push_back(ExtendedEvent::PseudowireRefused(result.clone()));
+            self.events.push_back(Event::PseudowireRefused(result.clone()));
             self.close_call_with_reused_id(now, handle);
             return self.refuse(handle, result);
         }
@@ -432,7 +432,7 @@ impl Connection {
         let before = wire.peer_status;
         wire.learn_status(attributes);
         if let Some(local) = local.filter(|_| wire.peer_status != before) {
-            self.events.push_back(ExtendedEvent::CircuitStatus { local });
+            self.events.push_back(Event::CircuitStatus { local });
         }
     }
 

@@ -44,7 +44,6 @@ pub struct Offer {
 
 /// The state of a version 3 control connection that must survive a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Control {
     /// See [`Local::router_id`].
     pub router_id: u32,

@@ -61,7 +61,6 @@ pub struct Format {
 
 /// Why a data message of a known session is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum DataError {
     /// The message ends within the cookie or the sublayer.
     #[error("the data message is too short")]

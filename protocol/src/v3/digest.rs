@@ -28,7 +28,6 @@ const DIGEST_KEY_LABEL: u8 = 2;
 
 /// The hash function of a digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Algorithm {
     /// HMAC-MD5, which every peer supports.
     Md5,
@@ -48,7 +47,6 @@ pub struct Secrets {
 
 /// Why a control message fails the digest check, and is dropped unprocessed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum DigestError {
     /// The second AVP is not a digest, or the message is a ZLB.
     #[error("the message has no digest")]

@@ -21,7 +21,6 @@ pub struct Opening<'a> {
 
 /// The decoded contents of an [`Opening`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum First {
     /// An SCCRQ, for [`Connection::respond_v3`](crate::Connection::respond_v3).
     Request(Box<Request>),
@@ -32,7 +31,6 @@ pub enum First {
 
 /// The reason why an [`Opening`] is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Rejection {
     /// The message is not the first of a connection, or lacks the ID that a reply would be addressed to.
     Unreadable,

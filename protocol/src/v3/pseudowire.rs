@@ -10,7 +10,6 @@ use crate::iana::error_code;
 
 /// The state of a version 3 session that must survive a restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Pseudowire {
     /// The type of payload: a [`pseudowire_type`] value.
     pub kind: u16,

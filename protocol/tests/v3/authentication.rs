@@ -8,7 +8,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::MessageType;
 use holdfast_protocol::v3::{Algorithm, DigestError, Offer, Opening, Pseudowire, Rejection};
-use holdfast_protocol::{Connection, ExtendedEvent, Secret, State, TunnelId, challenge};
+use holdfast_protocol::{Connection, Event, Secret, State, TunnelId, challenge};
 use md5::Md5;
 
 use crate::peer::*;
@@ -143,7 +143,7 @@ fn v_10_v_12_a_message_without_the_right_digest_has_no_effect() {
         let mut peer = established();
         let before = peer.connection.progress();
         assert_eq!((peer.input(&wrong), peer.connection.progress()), (Vec::new(), before));
-        assert_matches!(peer.events.last(), Some(ExtendedEvent::DigestRefused(_)));
+        assert_matches!(peer.events.last(), Some(Event::DigestRefused(_)));
         assert_eq!(peer.input(&[&hello[..], b"padding"].concat()).len(), 1);
     }
     for secret in [Some("another"), None] {
@@ -227,7 +227,7 @@ fn removed_secret_is_not_treated_as_an_empty_secret() {
     let mut peer = established();
     peer.connection.set_secrets(secrets(None, None));
     assert_eq!(peer.input(&signed(from_peer(6, &[]), "", &nonces(0xa0, 0xb0))), []);
-    assert_eq!(peer.events.last(), Some(&ExtendedEvent::DigestRefused(DigestError::NoSecret)));
+    assert_eq!(peer.events.last(), Some(&Event::DigestRefused(DigestError::NoSecret)));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_protocol::avp::Avps;
 use holdfast_protocol::v3::{First, Format, Local, Opening, Rejection, Secrets};
-use holdfast_protocol::{Connection, Event, ExtendedEvent, Secret, SessionId, Settings, TunnelId};
+use holdfast_protocol::{Connection, Event, Secret, SessionId, Settings, TunnelId};
 
 pub(crate) const NOW: Duration = Duration::from_secs(100);
 pub(crate) const TUNNEL: TunnelId = TunnelId::new(0x2222).expect("not zero");
@@ -25,7 +25,7 @@ pub(crate) struct Peer {
     pub connection: Connection,
     pub ns: u16,
     pub nr: u16,
-    pub events: Vec<ExtendedEvent>,
+    pub events: Vec<Event>,
 }
 
 pub(crate) fn hex(text: &str) -> Vec<u8> {
@@ -150,8 +150,8 @@ impl Peer {
 
     /// Accepts any call, and returns what the connection sends.
     pub(crate) fn drain(&mut self) -> Vec<SentMessage> {
-        while let Some(event) = self.connection.poll_extended_event() {
-            if let ExtendedEvent::Basic(Event::CallRequested { peer, .. }) = event {
+        while let Some(event) = self.connection.poll_event() {
+            if let Event::CallRequested { peer, .. } = event {
                 self.connection.accept_pseudowire(NOW, peer, SESSION, Format::default()).expect("a free ID");
             }
             self.events.push(event);

@@ -4,7 +4,7 @@ use std::assert_matches;
 
 use holdfast_protocol::message::{Iccn, Icrq};
 use holdfast_protocol::v3::{Cookie, Format, Offer, Pseudowire};
-use holdfast_protocol::{Connection, Dial, Event, ExtendedEvent, SessionId};
+use holdfast_protocol::{Connection, Dial, Event, SessionId};
 
 use crate::peer::*;
 
@@ -39,8 +39,7 @@ fn with_placed_call(listed: u8, tie_breaker: Option<u64>) -> (Peer, Vec<SentMess
         sub_address: None,
         vendor_avps: Vec::new(),
     };
-    let mut wire = Pseudowire::default();
-    (wire.remote_end_id, wire.tie_breaker) = (b"line".to_vec(), tie_breaker);
+    let wire = Pseudowire { remote_end_id: b"line".to_vec(), tie_breaker, ..Pseudowire::default() };
     let dial = Dial { icrq, iccn: Iccn::default(), random_vector: None };
     peer.connection.place_pseudowire(NOW, PLACED_SESSION, dial, wire).expect("the tunnel is up");
     let sent = peer.drain();
@@ -75,7 +74,7 @@ fn a_speed_update_has_64_bits_in_both_directions() {
         |id: u32| [&id.to_be_bytes()[..], &speeds.tx.to_be_bytes(), &speeds.rx.to_be_bytes()].concat();
     let of_another_tunnel = OUR_SESSION + (1 << 16);
     peer.send(28, &[of_another_tunnel, OUR_SESSION].map(|id| avp(97, value(id))));
-    assert_eq!(peer.events, [ExtendedEvent::SpeedsChanged { local: SESSION, speeds }]);
+    assert_eq!(peer.events, [Event::SpeedsChanged { local: SESSION, speeds }]);
 
     peer.connection.report_speeds(SESSION, speeds).expect("it is connected");
     let sent = peer.drain().remove(0);
@@ -88,7 +87,7 @@ fn v_08_v_51_speed_is_read_from_the_32_bit_or_64_bit_avp() {
     for (given, speed) in [(avp(24, [0, 0, 0, 9]), 9), (wide, 5_000), (avp_with(0, 0, 74, [1; 4]), 0)] {
         let mut peer = Peer::with_pending_call(&[]);
         peer.send(12, &session_id_avps(OUR_SESSION, &[given]));
-        assert_matches!(peer.events.last(), Some(ExtendedEvent::Basic(Event::CallConnected { iccn, .. })) if iccn.tx_speed == speed,
+        assert_matches!(peer.events.last(), Some(Event::CallConnected { iccn, .. }) if iccn.tx_speed == speed,
             "{:?}",
             peer.events);
     }
@@ -107,9 +106,7 @@ fn v_26_v_27_a_cdn_ends_only_a_session_of_its_own_connection() {
 fn v_28_only_advertised_pseudowire_types_are_requested_or_accepted() {
     assert_eq!(refusal(&[avp(68, [0, 6])]), (14, 14, 0));
     let (peer, sent) = with_placed_call(5, None);
-    assert!(
-        sent.is_empty() && matches!(peer.events.last(), Some(ExtendedEvent::Basic(Event::CallClosed { .. })))
-    );
+    assert!(sent.is_empty() && matches!(peer.events.last(), Some(Event::CallClosed { .. })));
 }
 
 #[test]

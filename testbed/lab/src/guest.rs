@@ -41,7 +41,7 @@ pub struct Guest {
     serial: UnixStream,
     journal: Arc<SerialConsoleLog>,
     jobs: AtomicU32,
-    /// Timeout for booting and for each command; see [`BootSettings::patience`].
+    /// Timeout for booting and for each command; see [`BootSettings::timeout`].
     timeout: Duration,
 }
 

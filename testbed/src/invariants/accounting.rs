@@ -38,7 +38,7 @@ impl Invariant for AccountingInvariant {
                 effect: Effect::SessionChanged { tunnel, session, row, after_open: true, .. },
                 ..
             } => self.check_opened(identity(*tunnel, *session, row), row),
-            ObservedEvent::Effect { node, effect: Effect::AccountingOwed { sequence } } => {
+            ObservedEvent::Effect { node, effect: Effect::RecordQueued { sequence } } => {
                 self.check_pending(world, *node, *sequence)
             }
             ObservedEvent::Accounted { sequence, kind, id, octets } => {
@@ -87,7 +87,7 @@ impl AccountingInvariant {
         };
         // The record was added and removed within one step, so this node is catching up and the record has
         // been checked before.
-        let Some(record) = process.replica().table().owed(sequence) else {
+        let Some(record) = process.replica().table().pending_record(sequence) else {
             return Ok(());
         };
         self.outstanding.insert((node, process.boot(), sequence));
@@ -109,7 +109,7 @@ impl AccountingInvariant {
         let removed: Vec<_> = of_node
             .filter(|(_, boot, sequence)| {
                 process.is_none_or(|process| {
-                    process.boot() != *boot || process.replica().table().owed(*sequence).is_none()
+                    process.boot() != *boot || process.replica().table().pending_record(*sequence).is_none()
                 })
             })
             .copied()

@@ -134,7 +134,7 @@ fn check_active_line(world: &World, node: u64, shared: Ipv4Addr) -> Result<(), S
     };
     let mut ranks = Vec::new();
     for (tunnel, found) in process.replica().table().tunnels() {
-        for (session, row, list) in found.extended_sessions() {
+        for (session, row, list) in found.sessions_with_extensions() {
             if address(row) == Some(shared) && is_ncp_open(row, Ncp::Ipcp) {
                 let metric = list.get::<MultiLine>().map(|line| line.metric);
                 let opened = Reverse(row.ppp.as_ref().map(|ppp| ppp.opened_table_ms()));

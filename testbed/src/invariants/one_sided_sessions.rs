@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_cluster::Life;
+use holdfast_cluster::Generation;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::SessionIds;
 
@@ -24,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct NoOneSidedSessionInvariant {
     checked_at: Duration,
     /// The sessions that exist on only one side, with the tunnel's generation and the accumulated time.
-    one_sided: BTreeMap<SessionIds, (Life, Duration)>,
+    one_sided: BTreeMap<SessionIds, (Generation, Duration)>,
 }
 
 impl Invariant for NoOneSidedSessionInvariant {
@@ -54,8 +54,9 @@ impl Invariant for NoOneSidedSessionInvariant {
             .collect();
         let passed = if world.is_calm() { passed } else { Duration::ZERO };
         let halves = open.symmetric_difference(&online).map(|key| {
-            let generation =
-                table.tunnel(key.0).map_or_else(Life::default, |found| table.current_life(found.row()));
+            let generation = table
+                .tunnel(key.0)
+                .map_or_else(Generation::default, |found| table.current_generation(found.row()));
             let known = self.one_sided.get(key).filter(|(known, _)| *known == generation);
             (*key, (generation, known.map_or(Duration::ZERO, |(_, time)| *time) + passed))
         });

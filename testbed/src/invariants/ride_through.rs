@@ -106,12 +106,12 @@ impl ObservedTunnel {
         if (row.created_ms, row.revision) < self.newest {
             return;
         }
-        if (row.created_ms, row.life) != (self.newest.0, self.generation) {
+        if (row.created_ms, row.generation) != (self.newest.0, self.generation) {
             self.restored_at = now;
         }
         if row.nr != self.nr {
             self.in_order_at = now;
         }
-        (self.newest, self.generation, self.nr) = ((row.created_ms, row.revision), row.life, row.nr);
+        (self.newest, self.generation, self.nr) = ((row.created_ms, row.revision), row.generation, row.nr);
     }
 }

@@ -11,7 +11,7 @@ use holdfast_protocol::avp::{Context, ResultCode};
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::iana::call_result;
 use holdfast_protocol::message::{Cdn, Message, Occn, Sccrq};
-use holdfast_protocol::{CloseReason, Connection, Event, ExtendedEvent, SessionId, Settings, TunnelId};
+use holdfast_protocol::{CloseReason, Connection, Event, SessionId, Settings, TunnelId};
 
 use super::facts::{LossReason, ObservedEvent};
 use super::obstacles::Peer;
@@ -190,18 +190,10 @@ impl RemoteLns {
         let peer = Peer::Remote(self.line);
         for tunnel in &mut self.tunnels {
             let mut lost = Vec::new();
-            while let Some(event) = tunnel.connection.poll_extended_event() {
+            while let Some(event) = tunnel.connection.poll_event() {
                 let seed = self.rng.seed();
                 match event {
-                    ExtendedEvent::Basic(event) => {
-                        if matches!(event, Event::Closed(CloseReason::NoAnswer)) {
-                            self.events
-                                .push(ObservedEvent::PeerTimedOut { peer, local: tunnel.connection.local() });
-                        }
-                        self.accepted += u32::from(matches!(event, Event::CallRequested { .. }));
-                        lost.extend(tunnel.on_event(now, event, &link, (seed, self.accepted)));
-                    }
-                    ExtendedEvent::OutgoingCallRequested { peer, .. } => {
+                    Event::OutgoingCallRequested { peer, .. } => {
                         self.accepted += 1;
                         tunnel.answer(
                             now,
@@ -209,7 +201,14 @@ impl RemoteLns {
                             Link::start(now, link.clone(), None, seed),
                         );
                     }
-                    other => panic!("unexpected event at the remote LNS: {other:?}"),
+                    event => {
+                        if matches!(event, Event::Closed(CloseReason::NoAnswer)) {
+                            self.events
+                                .push(ObservedEvent::PeerTimedOut { peer, local: tunnel.connection.local() });
+                        }
+                        self.accepted += u32::from(matches!(event, Event::CallRequested { .. }));
+                        lost.extend(tunnel.on_event(now, event, &link, (seed, self.accepted)));
+                    }
                 }
             }
             let (links, line) = (tunnel.poll_links(now, self.is_next_lns, &mut self.out), self.line);

@@ -21,9 +21,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_aaa::Filters;
 use holdfast_aaa::radius::client::RadiusRequest;
-use holdfast_cluster::commands::ExtendedCommand;
+use holdfast_cluster::commands::Command;
 use holdfast_cluster::records::SessionRow;
-use holdfast_cluster::{NodeId, Refusal, Replica, Verdict};
+use holdfast_cluster::{ApplyResult, NodeId, Refusal, Replica};
 use holdfast_config::Config;
 use holdfast_control::engine::{
     Clock, ControlPlaneState, EngineHandles, RestoreReason, SessionEngine, TunnelEngine,
@@ -135,15 +135,15 @@ impl Clock for VirtualClock {
 #[derive(Debug)]
 pub struct PendingProposal {
     until: Duration,
-    verdict: oneshot::Receiver<Verdict>,
+    result: oneshot::Receiver<ApplyResult>,
 }
 
 impl PendingProposal {
     /// The result is `None` if the proposal was lost or has timed out.
-    pub(crate) fn poll(&mut self, now: Duration) -> Poll<Option<Verdict>> {
-        match self.verdict.try_recv() {
+    pub(crate) fn poll(&mut self, now: Duration) -> Poll<Option<ApplyResult>> {
+        match self.result.try_recv() {
             Err(oneshot::error::TryRecvError::Empty) if now < self.until => Poll::Pending,
-            verdict => Poll::Ready(verdict.ok()),
+            result => Poll::Ready(result.ok()),
         }
     }
 }
@@ -250,10 +250,10 @@ impl Runtime {
     }
 
     /// Proposes a command whose result the caller needs.
-    pub fn propose(&mut self, command: ExtendedCommand, timeout: Duration) -> PendingProposal {
-        let ((waiter, verdict), until) = (oneshot::channel(), self.clock.since_boot() + timeout);
+    pub fn propose(&mut self, command: Command, timeout: Duration) -> PendingProposal {
+        let ((waiter, result), until) = (oneshot::channel(), self.clock.since_boot() + timeout);
         self.table.propose(ProposalReplyTarget::Waiter(waiter), command);
-        PendingProposal { until, verdict }
+        PendingProposal { until, result }
     }
 
     /// Whether [`Self::poll_request`] has something.

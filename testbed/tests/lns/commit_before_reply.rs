@@ -25,7 +25,7 @@ fn call_setup_waits_for_each_commit() {
     let mut world = World::new(1);
     world.delivery = ProposalDelivery::Held;
     world.add_lac(0x1001, 1);
-    let (mut verdicts, mut rounds) = (0, 0);
+    let (mut results, mut rounds) = (0, 0);
     while !world.lacs[0].line.calls.values().any(|call| call.client.is_up()) {
         world.run_for(SHORT_WAIT);
         let (control, held) = (world.control_messages_sent(), world.held());
@@ -34,13 +34,13 @@ fn call_setup_waits_for_each_commit() {
         // Release all held proposals, including resubmissions. If there are none, PPP is waiting for its own
         // timers.
         world.release(held);
-        verdicts += usize::from(held > 0);
+        results += usize::from(held > 0);
         rounds += 1;
         assert!(rounds < 40);
     }
     assert_eq!(world.actor_restarts(), 0);
     // One commit each for the SCCRP, the SCCCN with the following ICRQ, the ICCN, and the open link.
-    assert!(verdicts >= 4, "{verdicts}");
+    assert!(results >= 4, "{results}");
     assert_eq!(world.lacs[0].first().client.ups, 1);
 }
 

@@ -66,7 +66,7 @@ fn an_unknown_optional_extension_is_ignored_and_preserved() {
 
 #[test]
 fn session_with_an_unknown_mandatory_extension_is_not_served_but_can_be_ended() {
-    for order in [SessionCommand::administrative_end(), SessionCommand::Probe] {
+    for command in [SessionCommand::administrative_end(), SessionCommand::Probe] {
         let (mut world, ids) = taken_over(true);
         let directory = world.lns.shared.directory.clone();
         assert_eq!(directory.undecodable().of_session(ids), Some(Undecodable::Mandatory(UNKNOWN)));
@@ -77,7 +77,7 @@ fn session_with_an_unknown_mandatory_extension_is_not_served_but_can_be_ended() 
         assert_eq!((world.sent.len(), world.sessions().len()), (sent, 0));
         assert_eq!(world.table().session_count(), 1);
 
-        world.lns.shared.order_session(ids, order);
+        world.lns.shared.command_session(ids, command);
         world.run_for(seconds(1));
         assert!(world.lacs[0].first().over);
         assert_eq!((world.table().session_count(), directory.undecodable().unserved()), (0, 0));

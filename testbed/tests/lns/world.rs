@@ -341,11 +341,11 @@ impl World {
     /// Raises the tunnel's generation (its fencing token) in the table, as if another actor had taken the
     /// tunnel over.
     pub(crate) fn reclaim_by_other_actor(&mut self, tunnel: TunnelId) {
-        let generation = self.lns.shared.new_life(tunnel).expect("the node owns all groups");
+        let generation = self.lns.shared.new_generation(tunnel).expect("the node owns all groups");
         let (tunnel_id, reply) = (tunnel.get().into(), holdfast_runtime::table::ProposalReplyTarget::Nobody);
-        self.lns.table.propose(reply, Reclaim { tunnel_id, life: generation.get() }.into());
+        self.lns.table.propose(reply, Reclaim { tunnel_id, generation: generation.get() }.into());
         self.tick_table();
-        assert_eq!(self.table().tunnel(tunnel).expect("in the table").row().life, generation.get());
+        assert_eq!(self.table().tunnel(tunnel).expect("in the table").row().generation, generation.get());
     }
 
     /// Gives the pending Stops their final counters, as accounting does before it sends them.

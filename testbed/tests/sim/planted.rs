@@ -41,7 +41,7 @@ mod ci {
         accounting_stops_with_inconsistent_counters: StopsDiffer, 1, "accounting";
         a_reused_access_accept: AcceptRemembered, 1, "radius-authorization";
         traffic_counters_lost_at_restart: CountersForgotten, 1, "counters";
-        an_unreported_route_loss: LostWayUnsaid, 1, "reachability";
+        an_unreported_route_loss: LostRouteUnreported, 1, "reachability";
         a_node_not_reporting_uncertain_reachability: DoubtUnsaid, 1, "reachability";
         nodes_allocating_from_the_same_address_block: BlockLeasedTwice, 1, "addresses";
         bytes_billed_twice: CountedTwice, 1, "which has sent";
@@ -56,7 +56,7 @@ mod long {
         ppp_frames_sent_by_an_out_of_sync_node: StaleOwnerSpeaks, 3, "session-survival";
         routes_announced_by_a_node_cut_off_from_the_core: AnnouncedRegardless, 1, "reachability";
         a_session_not_restored_after_a_panic: PanicNotRecovered, 1, "engines";
-        a_coa_not_forwarded_to_the_session_owner: OrderNotForwarded, 2, "orders";
+        a_coa_not_forwarded_to_the_session_owner: CommandNotForwarded, 2, "orders";
         an_ignored_access_reject: RejectIgnored, 1, "radius-authorization";
         overlapping_ipv6_prefix_assignments: PrefixConflictUnchecked, 1, "call-setup";
         missing_hello_keepalives: NeverAsks, 8, "one-sided-sessions";

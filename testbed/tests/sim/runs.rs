@@ -79,7 +79,7 @@ fn tunnels_restored_from_a_snapshot_never_reuse_a_generation_number() {
         run(&setup).failure
     };
     // About one seed in eight finds the bug, and any change of the code alters which.
-    let found = (15..=65).find_map(|seed| Some((seed, failure(Some(Bug::LifeReused), seed)?)));
+    let found = (15..=65).find_map(|seed| Some((seed, failure(Some(Bug::GenerationReused), seed)?)));
     let (seed, planted) = found.expect("one of the seeds uses a generation twice");
     assert!(planted.what.contains("the same generation"), "{planted:?}");
     let fixed = failure(None, seed);

@@ -60,7 +60,7 @@ pub(crate) fn table(table: &Table) -> String {
     text += "\naccounting\n";
     for record in table.outbox() {
         show!(text, "record": (record.kind, record.tunnel, &record.session.acct_session_id));
-        if let Some(list) = table.owed_extensions(record.sequence) {
+        if let Some(list) = table.pending_extensions(record.sequence) {
             show!(text, "NAS": list.get::<NasAttributes>(), "vrf": list.get::<Vrf>());
         }
     }

@@ -2,14 +2,14 @@
 //! `cluster recover` preserves them.
 
 use holdfast_cluster::commands::{
-    ChangeTunnel, CreateTunnel, ExtendedBatch, ExtendedCommand, ExtensionChange, Raise, Take,
+    ChangeTunnel, Command, CommandBatch, CreateTunnel, ExtensionChange, Raise, Take,
 };
 use holdfast_cluster::extensions::{Extension, Undecodable};
 use holdfast_cluster::log::{DiskLog, LogStore};
 use holdfast_cluster::records::{AuditDue, GapCopies, TunnelRow, UnansweredCalls, Unverified, Why};
 use holdfast_cluster::replica::Survivor;
 use holdfast_cluster::table::Restore;
-use holdfast_cluster::{Epoch, Life, NodeId};
+use holdfast_cluster::{Epoch, Generation, NodeId};
 use holdfast_lns::reason;
 use holdfast_protocol::SessionId;
 use prost::Message;
@@ -24,7 +24,7 @@ fn extension_encoding_of_table_version_12_is_unchanged() {
     let changes =
         vec![ExtensionChange::set(&AuditDue::new(7, 8)), ExtensionChange::clear(99).of_session(session)];
     assert_eq!(
-        ExtendedCommand::from(ChangeTunnel::default()).with_extensions(changes).encode_to_vec(),
+        Command::from(ChangeTunnel::default()).with_extensions(changes).encode_to_vec(),
         [b"\x1a\x00\xa2\x06\x0a\x12\x08", AUDIT_DUE, b"\xa2\x06\x04\x08\x05\x18\x63"].concat()
     );
 
@@ -63,16 +63,18 @@ fn cluster_recovery_preserves_stored_extension_fields() {
     let _guard = crate::NO_CHILDREN.lock();
     let mark = AuditDue::new(7, 8);
     let create = CreateTunnel {
-        life: Life::first_of(Epoch::new(1)).get(),
+        generation: Generation::first_of(Epoch::new(1)).get(),
         row: Some(TunnelRow { tunnel_id: 1, dialled: true, ..TunnelRow::default() }),
     };
-    let mut batch = ExtendedBatch::default();
-    batch.origin = 2;
-    batch.commands = vec![
-        Raise { version: 12 }.into(),
-        Take { groups: vec![0], node: 2, incarnation: 1 }.into(),
-        ExtendedCommand::from(create).with_extensions(vec![ExtensionChange::set(&mark)]),
-    ];
+    let batch = CommandBatch {
+        origin: 2,
+        commands: vec![
+            Raise { version: 12 }.into(),
+            Take { groups: vec![0], node: 2, incarnation: 1 }.into(),
+            Command::from(create).with_extensions(vec![ExtensionChange::set(&mark)]),
+        ],
+        ..CommandBatch::default()
+    };
     let directory = tempfile::tempdir().expect("a temporary directory");
     let open = || DiskLog::open(directory.path()).expect("the log opens");
     let mut log = open();

@@ -62,7 +62,7 @@ fn stored_tables_decode_as_they_did_in_the_release_that_wrote_them() {
 fn snapshot_of_a_recovered_cluster_is_read() {
     let table = read("recovered-5", "snapshot");
     // The upper half of the generation counts the recoveries.
-    assert_eq!((table.version(), table.generation() >> 32), (5, 1));
+    assert_eq!((table.version(), table.recovery_id() >> 32), (5, 1));
     assert_eq!((table.tunnel_count(), table.session_count()), (6, 60));
     for (_, tunnel) in table.tunnels() {
         for (_, row) in tunnel.sessions() {
@@ -121,7 +121,7 @@ fn rewritten_session(stored: &SessionRow) -> SessionRow {
         terminating::mark_not_open(&mut row, Some(cause));
     } else if stored.is_ethernet() {
         ppp.open_as_ethernet(opened);
-    } else if stored.onward.is_some() {
+    } else if stored.next_lns.is_some() {
         ppp.open_as_switched(opened);
     } else {
         *ppp =

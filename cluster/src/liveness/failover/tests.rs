@@ -62,7 +62,7 @@ fn reassignment_that_moved_no_groups_is_retried_after_100_ms() {
     let mut planner = FailoverPlanner::default();
     let groups = [owned_by(3, 7)];
     assert_eq!(due(&mut planner, T0, &node_3_down(), &groups).len(), 1);
-    planner.handle_verdict(NodeId::new(3));
+    planner.handle_result(NodeId::new(3));
     assert_eq!(due(&mut planner, T0 + ms(99), &node_3_down(), &groups), []);
     assert_eq!(due(&mut planner, T0 + ms(100), &node_3_down(), &groups).len(), 1);
     assert_eq!(due(&mut planner, T0 + ms(200), &node_3_down(), &groups), [], "the retry is pending");

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::liveness::Reassign;
 
-const LACS_UNREACHABLE: Ways = Ways { lacs: Way::Lost, core: Way::There };
+const LACS_UNREACHABLE: Reachability = Reachability { lacs: RouteState::Lost, core: RouteState::There };
 
 /// Returns a member's status, with the LACs unreachable if `no_route` is set.
 fn status_with_reachability(no_route: bool) -> Standing {
     let mut status = status_with_leader(1);
-    let lacs = if no_route { Way::Lost } else { Way::There };
-    let reachability = Ways { lacs, core: Way::There };
+    let lacs = if no_route { RouteState::Lost } else { RouteState::There };
+    let reachability = Reachability { lacs, core: RouteState::There };
     reachability.write_to_status(&mut status);
     status
 }
@@ -51,22 +51,22 @@ fn run_probe_round(liveness: &mut Liveness, now: u64, no_route: bool) {
 #[test]
 fn every_probe_and_ack_reports_reachability() {
     let mut liveness = one_of_three(2);
-    for (sequence, lacs) in (9..).zip([Way::Lost, Way::InDoubt, Way::There]) {
-        let reachability = Ways { lacs, core: Way::There };
-        liveness.set_ways(reachability);
+    for (sequence, lacs) in (9..).zip([RouteState::Lost, RouteState::InDoubt, RouteState::There]) {
+        let reachability = Reachability { lacs, core: RouteState::There };
+        liveness.set_reachability(reachability);
         liveness.handle_timeout(liveness.poll_timeout());
         let probe = Probe { sequence, boot: 4, standing: Some(status_with_leader(2)) };
         deliver_message(&mut liveness, at(0), 3, Body::Probe(probe));
-        let reported: Vec<Ways> = sent_messages(&drain(&mut liveness))
+        let reported: Vec<Reachability> = sent_messages(&drain(&mut liveness))
             .iter()
             .map(|(_, body)| match body {
                 Body::Probe(probe) => probe.standing,
                 Body::Ack(ack) => ack.standing,
             })
-            .map(|status| Ways::from_status(&status.expect("always")))
+            .map(|status| Reachability::from_status(&status.expect("always")))
             .collect();
         assert_eq!(reported, [reachability; 3]);
-        assert_eq!(liveness.ways()[&NodeId::new(1)], reachability);
+        assert_eq!(liveness.reachability()[&NodeId::new(1)], reachability);
     }
 }
 
@@ -92,7 +92,7 @@ fn node_without_routes_loses_its_lease_and_then_its_groups() {
         0,
         "the node may not know that it lost its groups"
     );
-    liveness.handle_verdict(NodeId::new(3), 10);
+    liveness.handle_result(NodeId::new(3), 10);
     assert_eq!(run_round_and_reassign(&mut liveness, 1_260, false), []);
     assert!(request_lease(&mut liveness, 1_261, false) > 0);
 }
@@ -115,7 +115,7 @@ fn leader_without_routes_drops_its_lease_and_reassigns_its_groups() {
     run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
     assert_eq!(run_round_and_reassign(&mut liveness, 1_000, false), []);
     assert!(liveness.fresh_until() > Some(at(1_000)));
-    liveness.set_ways(LACS_UNREACHABLE);
+    liveness.set_reachability(LACS_UNREACHABLE);
     for now in (1_020..1_240).step_by(20) {
         assert_eq!(run_round_and_reassign(&mut liveness, now, false), [], "{now}");
         assert_eq!(liveness.fresh_until(), Some(Duration::ZERO), "{now}");
@@ -125,7 +125,7 @@ fn leader_without_routes_drops_its_lease_and_reassigns_its_groups() {
         Reassign { from: NodeId::new(1), incarnation: 1, alive: NodeId::each([2, 3]), steps_aside: true };
     assert_eq!(run_round_and_reassign(&mut liveness, 1_240, false), [expected]);
     let given = groups().map(|group| Ownership { owner: NodeId::new(2), ..group });
-    liveness.handle_verdict(NodeId::new(1), 10);
+    liveness.handle_result(NodeId::new(1), 10);
     assert_eq!(liveness.reassign(at(1_241), &given, &BTreeSet::new()), []);
     assert!(liveness.fresh_until() > Some(at(1_240)), "it owns nothing any more");
 }
@@ -133,7 +133,7 @@ fn leader_without_routes_drops_its_lease_and_reassigns_its_groups() {
 #[test]
 fn leases_continue_if_no_serving_node_has_routes() {
     let mut liveness = one_of_three(1);
-    liveness.set_ways(LACS_UNREACHABLE);
+    liveness.set_reachability(LACS_UNREACHABLE);
     run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
     // Node 2 has routes, but is a witness and serves no LACs.
     for now in (1_000..3_000).step_by(20) {

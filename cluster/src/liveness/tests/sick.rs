@@ -84,7 +84,7 @@ fn recovered_leader_has_no_lease_while_its_reassignment_is_pending() {
     liveness.set_health(Well);
     assert_eq!(liveness.reassign(at(1_000), &groups(), &BTreeSet::new()), []);
     assert_eq!(liveness.fresh_until(), Some(Duration::ZERO));
-    liveness.handle_verdict(NodeId::new(1), 10);
+    liveness.handle_result(NodeId::new(1), 10);
     assert!(liveness.fresh_until() > Some(at(1_000)));
 }
 

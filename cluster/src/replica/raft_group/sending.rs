@@ -41,11 +41,11 @@ impl RaftGroup {
     }
 
     pub(super) fn transmit(&mut self, to: NodeId, kind: Kind) {
-        let Lineage { generation, fresh } = self.lineage();
+        let Lineage { recovery_id, fresh } = self.lineage();
         let envelope = Envelope {
             from: self.node.raft.id,
             version: COMMAND_VERSION,
-            generation,
+            recovery_id,
             fresh,
             kind: Some(kind),
         };

@@ -72,7 +72,7 @@ fn replicated_clock_advances_in_bounded_steps_and_never_goes_back() {
 #[test]
 fn an_unknown_command_is_refused() {
     let mut bench = TableFixture::new();
-    assert_matches!(refusal(bench.run(Command { kind: None })), Refusal::Malformed(_));
+    assert_matches!(refusal(bench.run(Command::default())), Refusal::Malformed(_));
 }
 
 fn finalize(sequence: u64, input_octets: u64) -> Finalize {
@@ -95,7 +95,7 @@ fn s_161_final_counters_are_stored_once_in_the_stop() {
         assert!(bench.run(finalize(sequence, octets)).is_accepted());
     }
     let reported = |sequence| {
-        let record = bench.table.owed(sequence).expect("record is still pending");
+        let record = bench.table.pending_record(sequence).expect("record is still pending");
         record.traffic.as_ref().map(|traffic| traffic.input_octets)
     };
     assert_eq!(

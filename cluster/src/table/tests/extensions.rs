@@ -4,7 +4,7 @@ use std::assert_matches;
 
 use super::*;
 
-use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, PutSession, Raise, Tick};
+use crate::commands::{ChangeTunnel, Command, ExtensionChange, PutSession, Raise, Tick};
 use crate::extensions::{Extension, Extensions, Undecodable};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_FROM, EXTENSIONS_PER_ROW_MAX};
 use crate::records::AuditDue;
@@ -25,8 +25,8 @@ fn set_unknown_extension() -> ExtensionChange {
     ExtensionChange::set_encoded(UNKNOWN_TAG, false, vec![1, 2, 3])
 }
 
-fn extend(bench: &mut TableFixture, changes: Vec<ExtensionChange>) -> Verdict {
-    bench.run(ExtendedCommand::from(bench.next_change(TUNNEL)).with_extensions(changes))
+fn extend(bench: &mut TableFixture, changes: Vec<ExtensionChange>) -> ApplyResult {
+    bench.run(Command::from(bench.next_change(TUNNEL)).with_extensions(changes))
 }
 
 /// The tags of the tunnel's list and of the list of session 1.
@@ -86,11 +86,10 @@ fn exceeding_the_extension_limit_rejects_the_whole_change() {
     for mut changes in [too_many, vec![entry(UNKNOWN_TAG, EXTENSION_OCTETS_MAX), entry(UNKNOWN_TAG + 1, 1)]] {
         let mut bench = fixture_with_version(EXTENSIONS_FROM);
         let put = PutSession { row: Some(open(2, "bob", address(2))), replaces: None };
-        let change =
-            ExtendedCommand::from(ChangeTunnel { sessions: vec![put.into()], ..bench.next_change(TUNNEL) });
+        let change = Command::from(ChangeTunnel { sessions: vec![put.into()], ..bench.next_change(TUNNEL) });
         changes.insert(0, set_unknown_extension());
-        let verdict = bench.run(change.clone().with_extensions(changes.clone()));
-        assert_matches!(verdict, Verdict::Refused(why) if why.session() == Some(session(2)));
+        let result = bench.run(change.clone().with_extensions(changes.clone()));
+        assert_matches!(result, ApplyResult::Refused(why) if why.session() == Some(session(2)));
         assert!(tags(&bench)[0].is_empty() && bench.table.holder(address(2).into()).is_none());
         changes.pop();
         assert!(bench.run(change.with_extensions(changes)).is_accepted());
@@ -101,7 +100,7 @@ fn exceeding_the_extension_limit_rejects_the_whole_change() {
 fn extensions_are_removed_with_the_session_and_not_set_by_a_duplicate() {
     let mut bench = fixture_with_version(EXTENSIONS_FROM);
     let of_session = set_unknown_extension().of_session(session(1));
-    let first = ExtendedCommand::from(bench.next_change(TUNNEL))
+    let first = Command::from(bench.next_change(TUNNEL))
         .with_extensions(vec![set_unknown_extension(), of_session.clone()]);
     assert!(bench.run(first.clone()).is_accepted());
     assert!(bench.remove(TUNNEL, 1).is_accepted());
@@ -115,15 +114,11 @@ fn extensions_are_removed_with_the_session_and_not_set_by_a_duplicate() {
 #[test]
 fn only_commands_that_write_a_tunnel_take_extensions() {
     let mut bench = fixture_with_version(EXTENSIONS_FROM);
-    assert!(
-        bench
-            .run(ExtendedCommand::from(create(7)).with_extensions(vec![set_unknown_extension()]))
-            .is_accepted()
-    );
+    assert!(bench.run(Command::from(create(7)).with_extensions(vec![set_unknown_extension()])).is_accepted());
     assert!(!bench.table.tunnel(tunnel(7)).expect("it was created").extensions().is_empty());
     assert!(
         !bench
-            .run(ExtendedCommand::from(Tick::default()).with_extensions(vec![set_unknown_extension()]))
+            .run(Command::from(Tick::default()).with_extensions(vec![set_unknown_extension()]))
             .is_accepted()
     );
     for invalid in [

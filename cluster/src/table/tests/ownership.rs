@@ -11,9 +11,9 @@ use holdfast_protocol::Group;
 
 use super::*;
 use crate::commands::{Assign, Move, Reclaim};
-use crate::ids::{Epoch, Life, NodeId};
+use crate::ids::{Epoch, Generation, NodeId};
 use crate::table::{Effect, Refusal};
-use crate::testing::{TableFixture, first_life, take};
+use crate::testing::{TableFixture, first_generation, take};
 
 #[test]
 fn take_command_increments_the_epoch_unless_it_is_a_duplicate() {
@@ -64,7 +64,10 @@ fn change_by_a_former_owner_is_refused() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let late = bench.next_change(0x0301);
     assert!(bench.run(take([3], 2, 1)).is_accepted());
-    let expected = Refusal::Deposed { life: Life::new(first_life(1)), current: Life::new(first_life(2)) };
+    let expected = Refusal::Deposed {
+        generation: Generation::new(first_generation(1)),
+        current: Generation::new(first_generation(2)),
+    };
     assert_eq!(refusal(bench.run(late)), expected);
     let next = bench.next_change(0x0301);
     assert!(bench.run(next).is_accepted(), "the new owner continues the revision");
@@ -74,16 +77,16 @@ fn change_by_a_former_owner_is_refused() {
 fn tunnel_change_from_before_an_actor_restart_is_refused() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let late = bench.next_change(0x0301);
-    let reclaim = Reclaim { tunnel_id: 0x0301, life: first_life(1) + 1 };
+    let reclaim = Reclaim { tunnel_id: 0x0301, generation: first_generation(1) + 1 };
     assert!(bench.run(reclaim).is_accepted());
     assert!(bench.run(reclaim).is_accepted(), "a repeat");
     assert_matches!(refusal(bench.run(late)), Refusal::Deposed { .. });
     assert_eq!(bench.next_change(0x0301).revision, 3, "the revision continues");
     let next = bench.next_change(0x0301);
     assert!(bench.run(next).is_accepted());
-    let earlier = Reclaim { tunnel_id: 0x0301, life: first_life(1) };
+    let earlier = Reclaim { tunnel_id: 0x0301, generation: first_generation(1) };
     assert_matches!(refusal(bench.run(earlier)), Refusal::Deposed { .. });
-    let foreign = Reclaim { tunnel_id: 0x0301, life: first_life(9) };
+    let foreign = Reclaim { tunnel_id: 0x0301, generation: first_generation(9) };
     assert_matches!(refusal(bench.run(foreign)), Refusal::Deposed { .. }, "an epoch that never existed");
 }
 

@@ -138,9 +138,9 @@ fn s_153_another_users_session_is_replaced_on_request() {
         let key = SessionKey { any_user: true, ..SessionKey::new(tunnel(0x0301), session(1)) };
         let put = PutSession { row: Some(open(2, "bob", address(1))), replaces: Some(key) };
         let change = ChangeTunnel { sessions: vec![put.into()], ..bench.next_change(0x0301) };
-        let verdict = bench.run(change);
+        let result = bench.run(change);
         let holder = if version < REPLACE_ANY_FROM { 1 } else { 2 };
-        assert_eq!(verdict.is_accepted(), holder == 2);
+        assert_eq!(result.is_accepted(), holder == 2);
         assert_eq!(bench.table.holder(address(1).into()), Some((tunnel(0x0301), session(holder))));
         if holder == 2 {
             // The replaced session is closed, and its user has no special claim to the address.
@@ -179,8 +179,8 @@ fn refusal_names_the_session_that_caused_it() {
             ..bench.next_change(0x0301)
         };
         match bench.run(change) {
-            Verdict::Refused(refusal) => refusal.session(),
-            Verdict::Accepted { .. } => None,
+            ApplyResult::Refused(refusal) => refusal.session(),
+            ApplyResult::Accepted { .. } => None,
         }
     };
     let mut large = connected(3);

@@ -2,7 +2,7 @@
 
 use super::*;
 
-use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, PutSession, Raise};
+use crate::commands::{ChangeTunnel, Command, ExtensionChange, PutSession, Raise};
 use crate::extensions::Extension;
 use crate::limits::{LINES_PER_ADDRESS_MAX, MULTI_LINE_FROM};
 use crate::records::{MultiLine, Prefix};
@@ -31,7 +31,7 @@ fn log_in(bench: &mut TableFixture, sessions: &[(u16, Option<MultiLine>)]) -> bo
     };
     let (sessions, extensions) = sessions.iter().map(put).unzip();
     let change = ChangeTunnel { sessions, ..bench.next_change(TUNNEL) };
-    bench.run(ExtendedCommand::from(change).with_extensions(extensions)).is_accepted()
+    bench.run(Command::from(change).with_extensions(extensions)).is_accepted()
 }
 
 fn holder(bench: &TableFixture) -> Option<u16> {

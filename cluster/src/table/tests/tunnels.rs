@@ -6,10 +6,10 @@ use super::*;
 use crate::ids::NodeId;
 
 use crate::commands::{ChangeTunnel, Command, CreateTunnel, Raise, RemoveTunnel, TunnelUpdate};
-use crate::limits::{ONWARD_FROM, UNACKNOWLEDGED_MAX};
+use crate::limits::{SWITCHING_FROM, UNACKNOWLEDGED_MAX};
 use crate::records::{AccountingKind, QueuedMessage, TunnelRow, TunnelState};
-use crate::table::{Effect, Refusal, Restore, Table, Verdict};
-use crate::testing::first_life;
+use crate::table::{ApplyResult, Effect, Refusal, Restore, Table};
+use crate::testing::first_generation;
 use crate::testing::{TableFixture, address, connected, create, open, tunnel_row};
 
 #[test]
@@ -48,7 +48,7 @@ fn removed_tunnel_id_cannot_be_reused_for_a_minute() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let change = ChangeTunnel { update: close(TunnelState::Closed, 32_000), ..bench.next_change(0x0301) };
     assert!(bench.run(change).is_accepted());
-    let remove = RemoveTunnel { tunnel_id: 0x0301, life: first_life(1) };
+    let remove = RemoveTunnel { tunnel_id: 0x0301, generation: first_generation(1) };
     assert_eq!(refusal(bench.run(remove)), Refusal::TooEarly { remaining_ms: 32_000 });
     bench.advance_seconds(32);
     assert!(bench.run(remove).is_accepted());
@@ -66,7 +66,7 @@ fn removed_tunnel_id_cannot_be_reused_for_a_minute() {
 #[test]
 fn only_a_closed_tunnel_can_be_removed() {
     let mut bench = TableFixture::with_tunnel(0x0301);
-    let remove = RemoveTunnel { tunnel_id: 0x0301, life: first_life(1) };
+    let remove = RemoveTunnel { tunnel_id: 0x0301, generation: first_generation(1) };
     assert_matches!(refusal(bench.run(remove)), Refusal::Malformed(_));
 }
 
@@ -88,8 +88,11 @@ fn refused_command_does_not_affect_the_rest_of_its_batch() {
     let good: Command = bench.next_change(0x0301).into();
     let bad: Command = ChangeTunnel { tunnel_id: 0x0999, ..bench.next_change(0x0301) }.into();
     let batch = crate::commands::CommandBatch { commands: vec![bad, good], ..Default::default() };
-    let verdicts = bench.table.apply(100, batch, &mut bench.effects);
-    assert_eq!(verdicts, [Verdict::Refused(Refusal::NoTunnel(0x0999)), Verdict::Accepted { index: 100 }]);
+    let results = bench.table.apply(100, batch, &mut bench.effects);
+    assert_eq!(
+        results,
+        [ApplyResult::Refused(Refusal::NoTunnel(0x0999)), ApplyResult::Accepted { index: 100 }]
+    );
 }
 
 #[test]
@@ -167,7 +170,7 @@ fn outbound_tunnels_need_table_version_8() {
         CreateTunnel { row: Some(row), ..create(id) }
     };
     assert_eq!(refusal(bench.run(dial(0x0301))), Refusal::Malformed("no peer"));
-    assert!(bench.run(Raise { version: ONWARD_FROM }).is_accepted());
+    assert!(bench.run(Raise { version: SWITCHING_FROM }).is_accepted());
     assert!(bench.run(dial(0x0301)).is_accepted() && bench.run(dial(0x0302)).is_accepted());
     let answered = ChangeTunnel {
         update: Some(TunnelUpdate {

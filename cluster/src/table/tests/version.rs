@@ -3,7 +3,7 @@
 use std::assert_matches;
 
 use super::*;
-use crate::commands::{ExtendedCommand, Raise, Reclaim, RemoveTunnel};
+use crate::commands::{Command, Raise, Reclaim, RemoveTunnel};
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::NodeId;
 use crate::limits::{
@@ -36,8 +36,8 @@ fn only_the_owner_may_change_a_tunnel_from_table_version_3() {
     assert!(bench.run(known).is_accepted());
     let next = bench.next_change(0x0301);
     let not_owner = Refusal::NotOwner { origin: 2, owner: NodeId::new(1) };
-    let reclaim = Reclaim { tunnel_id: 0x0301, life: next.life + 1 };
-    let remove = RemoveTunnel { tunnel_id: 0x0301, life: next.life };
+    let reclaim = Reclaim { tunnel_id: 0x0301, generation: next.generation + 1 };
+    let remove = RemoveTunnel { tunnel_id: 0x0301, generation: next.generation };
     assert_eq!(refusal(bench.run_from(2, next.clone())), not_owner);
     assert_eq!(refusal(bench.run_from(2, create(0x0302))), not_owner);
     assert_eq!(refusal(bench.run_from(2, reclaim)), not_owner);
@@ -74,7 +74,7 @@ fn timer_changes_need_their_table_version_and_survive_a_snapshot() {
 fn shared_networks_are_validated_and_survive_a_snapshot() {
     let mut bench = TableFixture::new();
     let net = |number: usize| (((number as u32) << 8).into(), 24);
-    let add = |network| ExtendedCommand::change_shared_networks([network], []);
+    let add = |network| Command::change_shared_networks([network], []);
     for version in [SHARED_NETWORKS_FROM - 1, SHARED_NETWORKS_FROM] {
         assert!(bench.run(Raise { version }).is_accepted());
         assert_eq!(bench.run(add(net(1))).is_accepted(), version == SHARED_NETWORKS_FROM);
@@ -82,7 +82,7 @@ fn shared_networks_are_validated_and_survive_a_snapshot() {
     for length in [0, 23, 32, 200] {
         assert!(!bench.run(add((net(1).0, length))).is_accepted(), "{length}");
     }
-    let fill = ExtendedCommand::change_shared_networks((0..=SHARED_NETWORKS_MAX).map(net), [net(1)]);
+    let fill = Command::change_shared_networks((0..=SHARED_NETWORKS_MAX).map(net), [net(1)]);
     assert!(bench.run(fill).is_accepted());
     assert!(!bench.run(add(net(1))).is_accepted());
     let mut restore = Restore::default();

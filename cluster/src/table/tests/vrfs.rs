@@ -1,7 +1,7 @@
 //! Tests of the same address in several VRFs.
 
 use super::*;
-use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, PutSession, Raise};
+use crate::commands::{ChangeTunnel, Command, ExtensionChange, PutSession, Raise};
 use crate::limits::{NAS_ATTRIBUTES_FROM, VRF_ID_MAX, VRFS_FROM};
 use crate::records::{NasAttributes, Vrf};
 use crate::testing::{address, open};
@@ -24,7 +24,7 @@ fn log_in(bench: &mut TableFixture, sessions: &[(u16, u16)]) -> bool {
     };
     let change = ChangeTunnel { sessions: sessions.iter().map(put).collect(), ..bench.next_change(TUNNEL) };
     let extensions = sessions.iter().filter(|(_, vrf)| *vrf != 0).map(set).collect();
-    bench.run(ExtendedCommand::from(change).with_extensions(extensions)).is_accepted()
+    bench.run(Command::from(change).with_extensions(extensions)).is_accepted()
 }
 
 #[test]
@@ -61,13 +61,11 @@ fn pending_records_keep_the_vrf_and_the_nas_of_their_session() {
         };
         assert!(log_in(&mut bench, &[(1, 5), (2, 0)]));
         let both = vec![nas("tunnel"), nas("own").of_session(session(2))];
-        assert!(
-            bench.run(ExtendedCommand::from(bench.next_change(TUNNEL)).with_extensions(both)).is_accepted()
-        );
+        assert!(bench.run(Command::from(bench.next_change(TUNNEL)).with_extensions(both)).is_accepted());
         assert!(bench.remove(TUNNEL, 1).is_accepted() && bench.remove(TUNNEL, 2).is_accepted());
         let table = through_snapshot(&bench.table);
         Vec::from_iter(table.outbox().map(|record| {
-            let list = table.owed_extensions(record.sequence)?;
+            let list = table.pending_extensions(record.sequence)?;
             Some((
                 list.get::<Vrf>().unwrap_or_default().id,
                 list.get::<NasAttributes>().unwrap_or_default().identifier,

@@ -7,7 +7,9 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use holdfast_cluster::records::{AccountingKind, Onward, PppRow, Prefix, SessionRow, SocketAddress, Traffic};
+use holdfast_cluster::records::{
+    AccountingKind, NextLnsRow, PppRow, Prefix, SessionRow, SocketAddress, Traffic,
+};
 use holdfast_config::radius_attributes::dictionary::{Code, TUNNEL_TYPE_L2TP, attribute, vendor};
 use holdfast_lns::rows::session_kind::SessionKind;
 use ipnet::Ipv6Net;
@@ -75,7 +77,7 @@ fn write(packet: &mut Builder, nas: &NasAccountingSettings, request: &Request) {
     match request {
         Request::On { unix_s } => write_nas(packet, nas, (status::ACCOUNTING_ON, "on"), *unix_s),
         Request::Off { unix_s } => write_nas(packet, nas, (status::ACCOUNTING_OFF, "off"), *unix_s),
-        Request::Owed(record, traffic) => {
+        Request::Pending(record, traffic) => {
             let is_stop = record.kind == AccountingKind::Stop;
             let is_link = nas.tunnel_links && is_tunnel_link(&record.session);
             let status = match (is_stop, is_link) {
@@ -145,7 +147,7 @@ fn write_session(
 
 /// Writes tagged attributes for the tunnel to the next LNS (RFC 2868 §3). The attributes of the LAC's tunnel
 /// have no tag.
-fn write_next_lns(packet: &mut Builder, next_lns: &Onward) {
+fn write_next_lns(packet: &mut Builder, next_lns: &NextLnsRow) {
     const TAG: u8 = 1;
     let endpoint = endpoint(&next_lns.endpoint).map(|endpoint| endpoint.ip().to_string());
     packet
@@ -154,7 +156,7 @@ fn write_next_lns(packet: &mut Builder, next_lns: &Onward) {
         .tagged_octets(attribute::TUNNEL_ASSIGNMENT_ID, TAG, next_lns.name.as_bytes());
 }
 
-fn write_subscriber(packet: &mut Builder, ppp: &PppRow, next_lns: Option<&Onward>) {
+fn write_subscriber(packet: &mut Builder, ppp: &PppRow, next_lns: Option<&NextLnsRow>) {
     if let Some(next_lns) = next_lns {
         write_next_lns(packet, next_lns);
     }

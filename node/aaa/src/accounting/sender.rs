@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::records::{AccountingKind, SessionRow, Traffic, TunnelRow};
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 
@@ -54,7 +54,7 @@ pub enum RequestKey {
     On(u64),
     /// A Start or Stop, with its sequence number in the outbox (the session table's queue of undelivered
     /// records).
-    Owed(u64),
+    PendingRecord(u64),
     /// An Interim-Update, with a number that the sender assigns.
     Interim(u64),
 }
@@ -88,7 +88,7 @@ pub enum Request {
         unix_s: u64,
     },
     /// A Start, or a Stop with its final counters.
-    Owed(Arc<Owed>, Option<Traffic>),
+    Pending(Arc<PendingRecord>, Option<Traffic>),
     /// An Interim-Update.
     Interim(Arc<InterimSnapshot>),
 }
@@ -126,7 +126,7 @@ pub struct DeliveryCounts {
 
 #[derive(Debug)]
 struct QueuedRecord {
-    record: Arc<Owed>,
+    record: Arc<PendingRecord>,
     group: Arc<str>,
     traffic: Option<Traffic>,
     /// Backoff state, if the servers have ignored this record while answering others.
@@ -184,7 +184,7 @@ impl Sender {
 
     /// Queues a pending Start or Stop from one of this node's tunnel groups. Without a server `group`, the
     /// record is acknowledged unsent. Duplicates are ignored.
-    pub fn owe(&mut self, now: Duration, pending: &Arc<Owed>, group: Option<&str>) {
+    pub fn enqueue(&mut self, now: Duration, pending: &Arc<PendingRecord>, group: Option<&str>) {
         let sequence = pending.sequence;
         let is_delivered = self.unproposed.contains(&sequence) || self.proposed.contains(&sequence);
         if is_delivered || self.records.contains_key(&sequence) {
@@ -238,7 +238,7 @@ impl Sender {
 
     /// Like [`Self::finalize`], but takes the counters from the Stop as the session table has stored it. Also
     /// adopts its event time, which may have been backdated.
-    pub fn finalize_from(&mut self, last: &Arc<Owed>) {
+    pub fn finalize_from(&mut self, last: &Arc<PendingRecord>) {
         if let Some(record) = self.records.get_mut(&last.sequence) {
             record.record = last.clone();
         }
@@ -305,7 +305,7 @@ impl Sender {
     }
 
     /// Returns the undelivered record with this sequence number.
-    pub fn owed(&self, sequence: u64) -> Option<&Arc<Owed>> {
+    pub fn pending_record(&self, sequence: u64) -> Option<&Arc<PendingRecord>> {
         self.records.get(&sequence).map(|record| &record.record)
     }
 
@@ -343,13 +343,13 @@ impl Sender {
         loop {
             let (name, (key, lane)) =
                 self.groups.iter().find_map(|(name, group)| Some((name.clone(), group.next(now)?)))?;
-            if matches!(key, RequestKey::Owed(sequence) if self.hold_stop(now, sequence)) {
+            if matches!(key, RequestKey::PendingRecord(sequence) if self.hold_stop(now, sequence)) {
                 continue;
             }
             let request = self.request(&name, key);
             let group = self.groups.get_mut(&name).expect("it was just found");
             let flight = group.handle_sent(now, key, lane);
-            if let RequestKey::Owed(sequence) = key {
+            if let RequestKey::PendingRecord(sequence) = key {
                 let record = self.records.get_mut(&sequence).expect("ready records exist");
                 group.dequeue(record);
                 record.first_flight.get_or_insert(flight.number);
@@ -381,9 +381,9 @@ impl Sender {
             RequestKey::On(_) => Request::On {
                 unix_s: self.groups.get(group).and_then(|group| group.on).map_or(0, |(_, unix_s)| unix_s),
             },
-            RequestKey::Owed(sequence) => {
+            RequestKey::PendingRecord(sequence) => {
                 let record = self.records.get(&sequence).expect("ready records exist");
-                Request::Owed(record.record.clone(), record.traffic)
+                Request::Pending(record.record.clone(), record.traffic)
             }
             RequestKey::Interim(number) => {
                 let (_, interim) = self.interims.get(&number).expect("queued interims exist");
@@ -402,7 +402,7 @@ impl Sender {
         };
         let record = self.records.get(&head).expect("a session queue lists only existing records");
         let is_blocked = record.paused_until.is_some()
-            || self.in_flight.contains_key(&RequestKey::Owed(head))
+            || self.in_flight.contains_key(&RequestKey::PendingRecord(head))
             || queue.interim.is_some() && !self.late_updates.may_overtake(record.stop);
         if record.is_complete() && !is_blocked {
             self.groups.entry(record.group.clone()).or_default().enqueue(record);

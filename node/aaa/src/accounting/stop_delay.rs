@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::records::AccountingKind;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 
 use super::Sender;
 
@@ -36,7 +36,7 @@ pub struct FinalCounterTracker {
     /// seen.
     open: VecDeque<(u64, Duration)>,
     /// The records of those Stops, by sequence number.
-    records: BTreeMap<u64, Arc<Owed>>,
+    records: BTreeMap<u64, Arc<PendingRecord>>,
     /// Sequence number of the first record that this node has not seen.
     seen_before: u64,
     /// Stops that this node must send and that need final counters, with the time when each began to wait.
@@ -48,7 +48,7 @@ pub struct FinalCounterTracker {
 impl FinalCounterTracker {
     /// Registers a pending accounting record of the session table. A Stop without final counters stays open
     /// (its counters may still change) until [`Self::close_records`] returns it.
-    pub fn note_record(&mut self, now: Duration, record: &Arc<Owed>) {
+    pub fn note_record(&mut self, now: Duration, record: &Arc<PendingRecord>) {
         let is_open = record.kind == AccountingKind::Stop && record.traffic.is_none();
         if is_open && record.sequence >= self.seen_before {
             self.records.insert(record.sequence, record.clone());
@@ -57,7 +57,7 @@ impl FinalCounterTracker {
     }
 
     /// Like [`Self::close`], but returns the records.
-    pub fn close_records(&mut self, now: Duration) -> Vec<Arc<Owed>> {
+    pub fn close_records(&mut self, now: Duration) -> Vec<Arc<PendingRecord>> {
         let closed = self.close(now).into_iter();
         closed.filter_map(|sequence| self.records.remove(&sequence)).collect()
     }

@@ -27,9 +27,7 @@ pub fn configured(config: &Config, source_for: impl Fn(IpAddr) -> Option<IpAddr>
             if config.cluster.is_some() {
                 *(if address.is_ipv4() { &mut nas.ipv4 } else { &mut nas.ipv6 }) = octets(address);
             } else {
-                let mut source = NasSource::default();
-                (source.group, source.address) = (server.group.clone(), octets(address));
-                nas.sources.push(source);
+                nas.sources.push(NasSource { group: server.group.clone(), address: octets(address) });
             }
         }
     }

@@ -68,7 +68,7 @@ pub struct RadiusRequest {
     /// The packet's attributes.
     pub content: RequestContent,
     /// Overall timeout, across all servers and retransmissions.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// The request is cancelled when the caller drops the last strong reference. With `None`, it is never
     /// cancelled.
     pub wanted: Option<Weak<()>>,

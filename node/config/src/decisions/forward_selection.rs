@@ -7,7 +7,7 @@ use crate::{Config, ForwardConfig, Pattern};
 
 impl Config {
     /// Whether a RADIUS server requested the tunnel with this name.
-    pub fn is_ordered_by_radius(tunnel_name: &str) -> bool {
+    pub fn is_requested_by_radius(tunnel_name: &str) -> bool {
         is_radius_tunnel_name(tunnel_name)
     }
 

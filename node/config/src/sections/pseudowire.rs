@@ -135,12 +135,14 @@ impl PseudowireConfig {
             sublayer: self.sublayer || self.sequencing,
             sequencing: self.sequencing,
         };
-        let mut wire = v3::Pseudowire::default();
-        wire.kind = match self.mode {
-            PseudowireMode::Port => pseudowire_type::ETHERNET,
-            PseudowireMode::Vlan => pseudowire_type::ETHERNET_VLAN,
+        let mut wire = v3::Pseudowire {
+            kind: match self.mode {
+                PseudowireMode::Port => pseudowire_type::ETHERNET,
+                PseudowireMode::Vlan => pseudowire_type::ETHERNET_VLAN,
+            },
+            receive: format(&self.receive_cookie),
+            ..v3::Pseudowire::default()
         };
-        wire.receive = format(&self.receive_cookie);
         if self.is_static() {
             (wire.peer_id, wire.send) = (self.send_session_id.unwrap_or(u32::MAX), format(&self.send_cookie));
         } else if self.remote_end_id_as_text {

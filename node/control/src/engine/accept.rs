@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
-use holdfast_cluster::Life;
+use holdfast_cluster::Generation;
 use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::TunnelState;
 use holdfast_config::Config;
@@ -208,8 +208,8 @@ fn on_candidate(
             if claimed {
                 let epoch = shared.table.published().own_epoch(local.group());
                 let proposed = epoch.is_some_and(|epoch| {
-                    let generation = Life::first_of(epoch).get();
-                    let create = CreateTunnel { life: generation, row: Some(row) };
+                    let generation = Generation::first_of(epoch).get();
+                    let create = CreateTunnel { generation, row: Some(row) };
                     let reply = ProposalReplyTarget::Birth { tunnel: local, key: Some(key) };
                     shared.table.propose(reply, create)
                 });
@@ -240,7 +240,7 @@ pub(super) fn report_late_sccrqs(shard: &ShardContext, now: Duration) {
     let published = shard.shared.table.published();
     if shard.index == 0 {
         for message in published.late_sccrqs.report(now, published.table_ms()) {
-            shard.shared.cluster.iter().for_each(|members| members.order_all(&message));
+            shard.shared.cluster.iter().for_each(|members| members.broadcast(&message));
         }
     }
 }
@@ -261,8 +261,8 @@ fn resolve_simultaneous_open(
     let Some((tunnel, ours)) = ours else { return true };
     let tie = resolve_tie(Some(ours), theirs);
     if matches!(tie, Tie::Lost | Tie::BothLost) {
-        let order = TunnelCommand::Cross(Box::new(candidate.sccrq.clone()));
-        shared.order_tunnel(tunnel, order);
+        let command = TunnelCommand::Cross(Box::new(candidate.sccrq.clone()));
+        shared.command_tunnel(tunnel, command);
     }
     // In L2TPv2 the loser discards its own tunnel silently. In L2TPv3 the winner refuses it (RFC 3931 §5.4.3).
     if tie == Tie::Won && candidate.v3.is_some() {

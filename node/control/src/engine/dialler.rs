@@ -6,7 +6,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::MutexGuard;
 
-use holdfast_cluster::Life;
+use holdfast_cluster::Generation;
 use holdfast_cluster::commands::CreateTunnel;
 use holdfast_cluster::records::{Reason, TunnelRow, TunnelState, Why};
 use holdfast_config::Config;
@@ -85,7 +85,7 @@ fn shared_tunnel(shard: &ShardContext, target: &TargetLns, address: SocketAddr) 
     let is_usable = |tunnel: TunnelId| {
         // RADIUS may name one LNS with different credentials, and a reload may change the secret that hides the proxy
         // authentication. Only the process that opened a tunnel knows which ones it used.
-        let needs_credentials = Config::is_ordered_by_radius(&target.name) || target.offer.0.is_some();
+        let needs_credentials = Config::is_requested_by_radius(&target.name) || target.offer.0.is_some();
         let fits = !needs_credentials || known.was_opened_for(tunnel, &destination);
         let is_ours =
             shared.table.published().owns(tunnel) && !shared.gate.departures.is_going(tunnel.group());
@@ -156,7 +156,7 @@ pub(super) fn open_static(shard: &ShardContext, name: &str, ends: (Option<Socket
 
 fn create(shared: &ControlPlaneState, tunnel: TunnelId, row: TunnelRow) {
     if let Some(epoch) = shared.table.published().own_epoch(tunnel.group()) {
-        let create = CreateTunnel { life: Life::first_of(epoch).get(), row: Some(row) };
+        let create = CreateTunnel { generation: Generation::first_of(epoch).get(), row: Some(row) };
         shared.table.propose(ProposalReplyTarget::Birth { tunnel, key: None }, create);
     }
 }

@@ -98,7 +98,7 @@ fn report_node(shared: &ControlPlaneState, now: Duration) {
     let monitor = &shared.table.published().mass_redial;
     let (before, message) =
         (monitor.current(), monitor.tick(now, shared.metrics.get(Counter::SessionsOpened)));
-    shared.cluster.iter().zip(message).for_each(|(cluster, message)| cluster.order_all(&message));
+    shared.cluster.iter().zip(message).for_each(|(cluster, message)| cluster.broadcast(&message));
     match (before, monitor.current()) {
         (None, Some(redial)) => tracing::warn!(target: LOG_TARGET, "{redial}"),
         (Some(_), None) => tracing::info!(target: LOG_TARGET, "the mass redial is over"),

@@ -123,7 +123,7 @@ impl PseudowireDialState {
                     && is_ours
                     && (wire.is_static() || is_due(self.sessions.entry(wire.name.clone()).or_default()))
                 {
-                    shared.order_tunnel(
+                    shared.command_tunnel(
                         tunnel,
                         TunnelCommand::OpenCircuit(Box::new(circuit(shared, config, wire))),
                     );
@@ -163,9 +163,9 @@ impl PseudowireDialState {
                 let is_open =
                     shard.shared.directory.session(ids.0, ids.1).is_some_and(|facts| facts.row.is_open());
                 if runs_on_shard(shard, ids.0)
-                    && let Some(order) = reconcile_command(&shard.shared, config, *ids, wire, is_replaced)
+                    && let Some(command) = reconcile_command(&shard.shared, config, *ids, wire, is_replaced)
                 {
-                    shard.shared.order_tunnel(ids.0, order);
+                    shard.shared.command_tunnel(ids.0, command);
                 }
                 is_replaced |= is_open;
             }

@@ -56,7 +56,7 @@ fn check_session(shared: &ControlPlaneState, ids: SessionIds) -> Option<String> 
     let (id, here) = (&session.row.acct_session_id, (&session.shared.totals()).into());
     let [recorded, current] = counters.preview(id, here).map(bytes);
     if quota::used_up(&limits, current).is_some() && shared.table.published().owns(ids.0) {
-        shared.order_session(ids, SessionCommand::EnforceQuota);
+        shared.command_session(ids, SessionCommand::EnforceQuota);
     }
     // Assume that every member has as much unreported traffic as this one. That is no underestimate for the member
     // with the most, so at least that member reports once the limit is reached.

@@ -61,7 +61,7 @@ impl RestoreQueue {
 mod tests {
     use std::sync::Arc;
 
-    use holdfast_cluster::Life;
+    use holdfast_cluster::Generation;
 
     use super::*;
 
@@ -74,7 +74,7 @@ mod tests {
                 let image = TunnelSnapshot {
                     row: Arc::default(),
                     sessions: vec![Arc::default(); sessions],
-                    life: Life::new(1),
+                    generation: Generation::new(1),
                     extensions: Default::default(),
                     resting: Vec::new(),
                     replaced: Vec::new(),

@@ -84,7 +84,7 @@ pub(super) fn refresh_state(shard: &ShardContext) {
             node.discarded
                 .report(&shard.shared.directory)
                 .iter()
-                .for_each(|message| cluster.order_all(message));
+                .for_each(|message| cluster.broadcast(message));
         }
     }
 }

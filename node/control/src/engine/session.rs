@@ -88,12 +88,12 @@ pub enum SessionInput {
     /// The configuration has changed.
     Reloaded,
     /// A command from the tunnel, an operator or another part of the node.
-    Order(SessionCommand),
+    Command(SessionCommand),
 }
 
 impl From<SessionCommand> for SessionInput {
-    fn from(order: SessionCommand) -> Self {
-        Self::Order(order)
+    fn from(command: SessionCommand) -> Self {
+        Self::Command(command)
     }
 }
 
@@ -279,7 +279,7 @@ impl SessionEngine {
             SessionInput::RadiusQueued(number) => self.on_radius_queued(number),
             SessionInput::Reloaded => self.run(|_, _| {}),
             SessionInput::NcpOverdue => self.on_ncp_overdue(),
-            SessionInput::Order(order) => self.on_session_command(order),
+            SessionInput::Command(command) => self.on_session_command(command),
         }
     }
 
@@ -539,10 +539,10 @@ impl SessionEngine {
         }
     }
 
-    fn on_session_command(&mut self, order: SessionCommand) {
+    fn on_session_command(&mut self, command: SessionCommand) {
         let is_switched = self.switched.is_some();
-        match order {
-            SessionCommand::Onwards(reported) => self.on_outbound_call_result(*reported),
+        match command {
+            SessionCommand::OutboundCall(reported) => self.on_outbound_call_result(*reported),
             SessionCommand::Accepted(serial) => {
                 self.run(|core, now| core.handle_accepted(now, serial));
                 self.share_row();

@@ -14,57 +14,57 @@ use super::ControlPlaneState;
 
 /// Sends the command to the session's owner, or executes it on this node. A command can be lost, so the
 /// caller repeats it until it has an [`outcome`].
-pub fn send(shared: &ControlPlaneState, order: &RemoteSessionCommand) {
-    let (published, Some((tunnel, _))) = (shared.table.published(), order.ids()) else {
+pub fn send(shared: &ControlPlaneState, command: &RemoteSessionCommand) {
+    let (published, Some((tunnel, _))) = (shared.table.published(), command.ids()) else {
         return;
     };
     match &shared.cluster {
-        Some(cluster) if !published.owns(tunnel) && !is_planted(Bug::OrderNotForwarded) => {
-            cluster.send(published.owner(tunnel.group()), Frame::Order(order.encode()));
+        Some(cluster) if !published.owns(tunnel) && !is_planted(Bug::CommandNotForwarded) => {
+            cluster.send(published.owner(tunnel.group()), Frame::Message(command.encode()));
         }
-        _ => execute(shared, order),
+        _ => execute(shared, command),
     }
 }
 
 /// Returns whether the command has completed or become impossible, according to this node's table. `None`
 /// means that it is pending.
-pub fn outcome(shared: &ControlPlaneState, order: &RemoteSessionCommand) -> Option<RemoteCommandOutcome> {
-    let stored = order.ids().and_then(|ids| shared.directory.quotas().get(ids));
+pub fn outcome(shared: &ControlPlaneState, command: &RemoteSessionCommand) -> Option<RemoteCommandOutcome> {
+    let stored = command.ids().and_then(|ids| shared.directory.quotas().get(ids));
     // A change applies to the session's own service, which the quota policy may hide.
-    let row = row(shared, order).map(|row| match stored.as_deref() {
+    let row = row(shared, command).map(|row| match stored.as_deref() {
         None => row,
         stored => Arc::new(quota::unthrottled(Arc::unwrap_or_clone(row), stored)),
     });
-    let outcome = order.outcome(row.as_deref());
+    let outcome = command.outcome(row.as_deref());
     // If the row records the request's ID, the quota and the expiry date were committed with it and need no check.
-    let limits = order.change.quota.filter(|_| order.change.order.is_none());
+    let limits = command.change.quota.filter(|_| command.change.request.is_none());
     let lacks_quota = limits.is_some_and(|limits| !limits.are_in(stored.as_deref()));
-    let date = order.change.expires_unix_s.filter(|_| order.change.order.is_none());
-    let lacks_date = date.is_some() && date != order.ids().and_then(|ids| shared.directory.expiry(ids));
+    let date = command.change.expires_unix_s.filter(|_| command.change.request.is_none());
+    let lacks_date = date.is_some() && date != command.ids().and_then(|ids| shared.directory.expiry(ids));
     outcome.filter(|outcome| *outcome != RemoteCommandOutcome::Done || !(lacks_date || lacks_quota))
 }
 
 /// Executes the command if this node owns the session.
-pub fn execute(shared: &ControlPlaneState, order: &RemoteSessionCommand) {
-    let is_ours = |(tunnel, _): &_| shared.table.published().owns(*tunnel) && row(shared, order).is_some();
-    let Some(ids) = order.ids().filter(is_ours) else {
+pub fn execute(shared: &ControlPlaneState, command: &RemoteSessionCommand) {
+    let is_ours = |(tunnel, _): &_| shared.table.published().owns(*tunnel) && row(shared, command).is_some();
+    let Some(ids) = command.ids().filter(is_ours) else {
         return;
     };
-    if !order.change.is_empty() {
-        shared.order_session(ids, SessionCommand::Change(Box::new(order.change.clone())));
+    if !command.change.is_empty() {
+        shared.command_session(ids, SessionCommand::Change(Box::new(command.change.clone())));
     }
-    if order.probe {
-        shared.order_session(ids, SessionCommand::Probe);
+    if command.probe {
+        shared.command_session(ids, SessionCommand::Probe);
     }
-    if order.end {
-        shared.order_session(ids, SessionCommand::Close(Why::RadiusOrder));
+    if command.end {
+        shared.command_session(ids, SessionCommand::Close(Why::RadiusOrder));
     }
 }
 
 /// Returns the row of the command's session, or `None` if the session has ended, even if another session has
 /// reused its IDs.
-fn row(shared: &ControlPlaneState, order: &RemoteSessionCommand) -> Option<Arc<SessionRow>> {
-    let (tunnel, session) = order.ids()?;
+fn row(shared: &ControlPlaneState, command: &RemoteSessionCommand) -> Option<Arc<SessionRow>> {
+    let (tunnel, session) = command.ids()?;
     let row = shared.directory.session(tunnel, session)?.row;
-    Some(row).filter(|row| row.acct_session_id == order.acct_session_id)
+    Some(row).filter(|row| row.acct_session_id == command.acct_session_id)
 }

@@ -148,11 +148,11 @@ impl ShardEngine {
         self.last_input = self.context.now().monotonic;
         self.stale.note_running(self.last_input);
         match input {
-            ShardInput::ChangeVerdict { tunnel, life, revision, refusal } => {
-                let verdict = TunnelInput::Verdict { life, revision, refusal };
-                self.context.send_to_tunnel(tunnel, verdict);
+            ShardInput::ChangeResult { tunnel, generation, revision, refusal } => {
+                let result = TunnelInput::Applied { generation, revision, refusal };
+                self.context.send_to_tunnel(tunnel, result);
             }
-            ShardInput::RemovalVerdict { tunnel, refusal } => {
+            ShardInput::RemovalResult { tunnel, refusal } => {
                 self.context.send_to_tunnel(tunnel, TunnelInput::Removed(refusal))
             }
             ShardInput::Birth { tunnel, image, refusal } => self.on_restore_result(tunnel, image, refusal),
@@ -169,9 +169,9 @@ impl ShardEngine {
             ShardInput::Control { tunnel, datagram } => {
                 self.context.send_to_tunnel(tunnel, TunnelInput::Datagram(None, datagram))
             }
-            ShardInput::Tunnel { tunnel, order } => self.on_tunnel_command(tunnel, order),
-            ShardInput::Session { tunnel, session, order } => {
-                self.dispatch_session_command((tunnel, session), order)
+            ShardInput::Tunnel { tunnel, command } => self.on_tunnel_command(tunnel, command),
+            ShardInput::Session { tunnel, session, command } => {
+                self.dispatch_session_command((tunnel, session), command)
             }
             ShardInput::InjectPanic => panic!("injected into shard {}", self.context.index),
         }
@@ -179,17 +179,17 @@ impl ShardEngine {
 
     /// Passes a command to a session. Ethernet pseudowires and sessions with undecodable rows have no actor,
     /// so their tunnel ends them.
-    fn dispatch_session_command(&self, ids: SessionIds, order: SessionCommand) {
+    fn dispatch_session_command(&self, ids: SessionIds, command: SessionCommand) {
         let is_served = || self.context.shared.directory.undecodable().serves(ids);
         let clear = |why| self.context.send_to_tunnel(ids.0, TunnelCommand::ClearUndecodable(ids.1, why));
-        match order {
+        match command {
             SessionCommand::Close(why) if !is_served() => clear(why),
             // The subscriber is redialling, and must not be locked out by a session that does not work.
             SessionCommand::Probe if !is_served() => clear(Why::Replaced),
             SessionCommand::Close(why) if self.is_ethernet(ids) => {
                 self.context.send_to_tunnel(ids.0, TunnelCommand::ClearCircuit(ids.1, why, ""))
             }
-            order => self.context.send_to_session(ids, order),
+            command => self.context.send_to_session(ids, command),
         }
     }
 
@@ -198,13 +198,13 @@ impl ShardEngine {
         facts.is_some_and(|facts| facts.row.is_ethernet())
     }
 
-    fn on_tunnel_command(&self, tunnel: TunnelId, order: TunnelCommand) {
-        match order {
+    fn on_tunnel_command(&self, tunnel: TunnelId, command: TunnelCommand) {
+        match command {
             // The table has the tunnel, but the input that starts its actor has not arrived yet.
             TunnelCommand::Bring(call) if !self.context.has_tunnel(tunnel) => {
                 tunnel::report_call_not_placed(&self.context.shared, &call.caller, Reason::default());
             }
-            order => self.context.send_to_tunnel(tunnel, order),
+            command => self.context.send_to_tunnel(tunnel, command),
         }
     }
 
@@ -383,7 +383,7 @@ impl ShardEngine {
                 // Another tunnel has meanwhile taken the new tunnel's ID, or its peer address and peer tunnel
                 // ID. Or the proposed generation (fencing token) is outdated.
                 Some(refusal) => {
-                    self.context.shared.metrics.count(Counter::TunnelsNotBorn);
+                    self.context.shared.metrics.count(Counter::TunnelsNotRestored);
                     tracing::debug!(target: LOG_TARGET, %tunnel, %refusal, "the session table rejected the new tunnel");
                 }
             },
@@ -438,9 +438,9 @@ pub fn restore_tunnels(
 /// Proposes a new generation (a fencing token) for a tunnel. The shard restores the tunnel once the table has
 /// accepted it.
 pub(super) fn reclaim_tunnel(shared: &ControlPlaneState, tunnel: TunnelId) {
-    let Some(generation) = shared.new_life(tunnel) else {
+    let Some(generation) = shared.new_generation(tunnel) else {
         return;
     };
-    let command = Reclaim { tunnel_id: u32::from(tunnel.get()), life: generation.get() };
+    let command = Reclaim { tunnel_id: u32::from(tunnel.get()), generation: generation.get() };
     shared.table.propose(ProposalReplyTarget::Birth { tunnel, key: None }, command);
 }

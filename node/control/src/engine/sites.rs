@@ -219,7 +219,7 @@ pub fn why_not_dialled(
 /// Closes the tunnel if it belongs to this shard and is not being closed already.
 fn close(shard: &ShardContext, tunnel: TunnelId) {
     if runs_on_shard(shard, tunnel) {
-        shard.shared.order_tunnel(tunnel, TunnelCommand::CloseSpare);
+        shard.shared.command_tunnel(tunnel, TunnelCommand::CloseSpare);
     }
 }
 

@@ -17,7 +17,7 @@ use holdfast_aaa::{
 };
 use holdfast_cluster::limits::{SESSIONS_MAX, outbox_max};
 use holdfast_cluster::liveness::isolation;
-use holdfast_cluster::{Life, Table};
+use holdfast_cluster::{Generation, Table};
 use holdfast_config::Config;
 use holdfast_config::values::reserved_networks::NON_POOL_NETWORKS_MAX;
 use holdfast_dataplane::vrf::PerVrf;
@@ -269,13 +269,13 @@ impl ControlPlaneState {
     }
 
     /// Queues a command for a tunnel of any shard of this node.
-    pub fn order_tunnel(&self, tunnel: TunnelId, order: TunnelCommand) {
-        self.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, order });
+    pub fn command_tunnel(&self, tunnel: TunnelId, command: TunnelCommand) {
+        self.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, command });
     }
 
     /// Queues a command for a session of any shard of this node.
-    pub fn order_session(&self, (tunnel, session): SessionIds, order: SessionCommand) {
-        self.shard_of(tunnel).send(ShardInput::Session { tunnel, session, order });
+    pub fn command_session(&self, (tunnel, session): SessionIds, command: SessionCommand) {
+        self.shard_of(tunnel).send(ShardInput::Session { tunnel, session, command });
     }
 
     /// Whether the node is being shut down.
@@ -346,9 +346,9 @@ impl ControlPlaneState {
 
     /// Returns a generation (fencing token) for a tunnel's actor that is higher than all since this node took
     /// over the tunnel. `None` if another node owns the tunnel.
-    pub fn new_life(&self, tunnel: TunnelId) -> Option<Life> {
+    pub fn new_generation(&self, tunnel: TunnelId) -> Option<Generation> {
         let epoch = self.table.published().own_epoch(tunnel.group())?;
-        Some(Life::within(epoch, self.next_generation.fetch_add(1, Relaxed)))
+        Some(Generation::within(epoch, self.next_generation.fetch_add(1, Relaxed)))
     }
 }
 

@@ -16,10 +16,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, RemoveTunnel};
+use holdfast_cluster::commands::{self, ChangeTunnel, ExtensionChange, RemoveTunnel};
 use holdfast_cluster::limits::{GAP_COPIES_FROM, NAS_ATTRIBUTES_FROM, UNANSWERED_CALLS_FROM};
 use holdfast_cluster::records::{Caller, NasAttributes, Reason, TunnelState, Why};
-use holdfast_cluster::{Initiator, Life, Refusal};
+use holdfast_cluster::{Generation, Initiator, Refusal};
 use holdfast_dataplane::SharedTunnelState;
 use holdfast_io::inbound::SETUP_MESSAGE_MAX_AGE;
 use holdfast_lns::reason::{self, SessionEndCause};
@@ -65,9 +65,9 @@ pub enum TunnelInput {
     /// A control message, with its source if that may differ from the peer.
     Datagram(Option<SocketAddr>, Vec<u8>),
     /// The table's answer to a change.
-    Verdict {
+    Applied {
         /// The generation of the core that proposed the change.
-        life: Life,
+        generation: Generation,
         /// The change's sequence number within the tunnel.
         revision: u64,
         /// `None` if the change was accepted.
@@ -82,7 +82,7 @@ pub enum TunnelInput {
     /// A request from one of the tunnel's sessions.
     Request(SessionId, SessionRequest),
     /// A command from a session, an operator or another part of the node.
-    Order(TunnelCommand),
+    Command(TunnelCommand),
     /// An input for one of the tunnel's sessions. It goes through the tunnel, because the session's actor
     /// exists only after the tunnel is restored.
     ForSession(SessionId, Box<SessionInput>),
@@ -91,8 +91,8 @@ pub enum TunnelInput {
 }
 
 impl From<TunnelCommand> for TunnelInput {
-    fn from(order: TunnelCommand) -> Self {
-        Self::Order(order)
+    fn from(command: TunnelCommand) -> Self {
+        Self::Command(command)
     }
 }
 
@@ -105,7 +105,7 @@ pub struct TunnelEngine {
     core: Option<Box<Tunnel>>,
     /// The generation of the latest core, even if that core was dropped. Results for other generations are
     /// ignored.
-    generation: Option<Life>,
+    generation: Option<Generation>,
     peer: SocketAddr,
     local: Option<SocketAddr>,
     profile: String,
@@ -199,7 +199,7 @@ fn stop_sessions(shard: &ShardContext, tunnel: TunnelId, is_removed: impl Fn(Ses
 pub(super) fn report_call_not_placed(shared: &ControlPlaneState, caller: &Caller, reason: Reason) {
     if let Some(ids) = caller.ids() {
         let onwards = OutboundCallResult { attempt: caller.attempt, outcome: Err(Arc::new(reason)) };
-        shared.order_session(ids, SessionCommand::Onwards(Box::new(onwards)));
+        shared.command_session(ids, SessionCommand::OutboundCall(Box::new(onwards)));
     }
 }
 
@@ -249,9 +249,9 @@ impl TunnelEngine {
                 }
             }
             TunnelInput::Datagram(from, datagram) => self.on_datagram(from, &datagram),
-            TunnelInput::Verdict { life, .. } if self.generation != Some(life) => {}
-            TunnelInput::Verdict { revision, refusal, .. } => {
-                self.run_without_limit_check(|core, now| core.handle_verdict(now, revision, refusal));
+            TunnelInput::Applied { generation, .. } if self.generation != Some(generation) => {}
+            TunnelInput::Applied { revision, refusal, .. } => {
+                self.run_without_limit_check(|core, now| core.handle_result(now, revision, refusal));
             }
             TunnelInput::Removed(refusal) => {
                 let refusal = refusal.map(|refusal| refusal.to_string());
@@ -274,7 +274,7 @@ impl TunnelEngine {
                 }
                 self.run_without_limit_check(|core, now| core.handle_request(now, session, request));
             }
-            TunnelInput::Order(order) => self.on_tunnel_command(order),
+            TunnelInput::Command(command) => self.on_tunnel_command(command),
             TunnelInput::ForSession(session, input) => self.shard.send_to_session((self.id, session), *input),
             TunnelInput::Goodbye(teardown) => self.continue_teardown(teardown),
         }
@@ -404,10 +404,7 @@ impl TunnelEngine {
                 self.shard.shared.metrics.count(Counter::SetupStale)
             }
             Command::Transmit(datagram) => self.transmit(datagram),
-            Command::Propose(change) => self.propose(Arc::unwrap_or_clone(change), Vec::new()),
-            Command::ProposeExtended(change, extensions) => {
-                self.propose(Arc::unwrap_or_clone(change), extensions)
-            }
+            Command::Propose(change, extensions) => self.propose(Arc::unwrap_or_clone(change), extensions),
             Command::ProposeRemoval => self.propose_removal(),
             Command::StartSession { session, row, proxy } => {
                 let begins = !self.negotiating.remove(&session);
@@ -443,7 +440,7 @@ impl TunnelEngine {
             }
             Command::Closed(reason) => self.on_closed(&reason),
             Command::Heard => self.shard.shared.directory.note_heard(self.id),
-            Command::TakeLife => reclaim_tunnel(&self.shard.shared, self.id),
+            Command::TakeGeneration => reclaim_tunnel(&self.shard.shared, self.id),
             Command::Refused(refused) => self.on_refused(refused),
             Command::Rebirth(refusal) => {
                 let _span = self.span();
@@ -483,20 +480,20 @@ impl TunnelEngine {
         if is_planted(Bug::NrNotReplicated) {
             change.received = None;
         }
-        let (generation, revision) = (Life::new(change.life), change.revision);
-        let reply = ProposalReplyTarget::Change { tunnel: self.id, life: generation, revision };
-        let command = ExtendedCommand::from(change).with_extensions(extensions);
+        let (generation, revision) = (Generation::new(change.generation), change.revision);
+        let reply = ProposalReplyTarget::Change { tunnel: self.id, generation, revision };
+        let command = commands::Command::from(change).with_extensions(extensions);
         self.shard.shared.table.queue_proposal(reply, command);
         self.shard.proposals.update(|count| count + 1);
         if is_planted(Bug::OutputBeforeAcceptance) {
             let refusal = None;
-            self.shard.send_to_tunnel(self.id, TunnelInput::Verdict { life: generation, revision, refusal });
+            self.shard.send_to_tunnel(self.id, TunnelInput::Applied { generation, revision, refusal });
         }
     }
 
     fn propose_removal(&self) {
-        let generation = self.core.as_ref().map_or(0, |core| core.life().get());
-        let command = RemoveTunnel { tunnel_id: u32::from(self.id.get()), life: generation };
+        let generation = self.core.as_ref().map_or(0, |core| core.generation().get());
+        let command = RemoveTunnel { tunnel_id: u32::from(self.id.get()), generation };
         self.shard.shared.table.propose(ProposalReplyTarget::Removal { tunnel: self.id }, command);
     }
 
@@ -568,26 +565,26 @@ impl TunnelEngine {
         }
     }
 
-    fn on_tunnel_command(&mut self, order: TunnelCommand) {
+    fn on_tunnel_command(&mut self, command: TunnelCommand) {
         // Without a core, queue the command. A request to restore a session need not wait, because all
         // sessions are restored with their tunnel. Marks are repeated each second while they apply.
         let waits = self.core.is_none()
             && !matches!(
-                order,
+                command,
                 TunnelCommand::BearSession(_)
                     | TunnelCommand::Describe(_)
                     | TunnelCommand::MarkLines(..)
                     | TunnelCommand::MarkDelays(..)
             );
         if waits && self.waiting.len() < PENDING_COMMANDS_MAX {
-            self.waiting.push(order);
+            self.waiting.push(command);
         } else {
-            self.execute_tunnel_command(order);
+            self.execute_tunnel_command(command);
         }
     }
 
-    fn execute_tunnel_command(&mut self, order: TunnelCommand) {
-        match order {
+    fn execute_tunnel_command(&mut self, command: TunnelCommand) {
+        match command {
             TunnelCommand::Close(result, cause) => self.close(result, cause),
             TunnelCommand::CloseSpare => self.run(|core, now| core.close_spare(now)),
             TunnelCommand::GiveWay => self.run(|core, now| core.give_way(now)),

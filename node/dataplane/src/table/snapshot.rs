@@ -154,7 +154,7 @@ fn session_fields(table: &ForwardingTable, index: u32) -> SessionFields {
         aggregates: shared.buckets.membership(),
         interface_id: shared.interface_id(),
         dns_servers: shared.dns_servers(),
-        switched_to: shared.onward(),
+        switched_to: shared.other_leg(),
         site_addresses: shared.ends(),
         pseudowire: circuit.map(|it| (it.entry.attachment.clone(), it.entry.fixed)),
     }

@@ -58,7 +58,7 @@ impl ForwardingTable {
                     self.remove_session(index);
                 }
             }
-            TableUpdate::Onward(..) => {}
+            TableUpdate::OtherLeg(..) => {}
         }
         self.equalize_bond_mtus();
     }

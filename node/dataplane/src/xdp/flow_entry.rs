@@ -117,7 +117,7 @@ impl FlowEntryPair {
     /// Builds the flow entries of a session, or returns `None` if it must use the slow path. `port` is the
     /// listen port. [`super::pseudowires::XdpPseudowireIndex::complete`] adds the fields of an Ethernet pseudowire.
     pub(super) fn for_session(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
-        let switched = session.shared.onward();
+        let switched = session.shared.other_leg();
         let is_subscriber = !session.shared.is_line() || table.is_ethernet(session);
         // The XDP program would send every flow of a bond on the first line.
         let is_plain = session.open

@@ -110,7 +110,7 @@ fn update() -> impl Strategy<Value = TableUpdate> {
             TableUpdate::Protected(Arc::new(ProtectedAddresses::new(ours.into_iter().map(host_prefix), [], Vec::new())))
         }),
         1 => ids().prop_map(|(tunnel, id)| {
-            TableUpdate::Onward((tunnel_id(tunnel), session_id(id)), Some((tunnel_id(9), session_id(9))))
+            TableUpdate::OtherLeg((tunnel_id(tunnel), session_id(id)), Some((tunnel_id(9), session_id(9))))
         }),
     ]
 }
@@ -235,7 +235,7 @@ fn flow_entries_of_rate_limited_and_switched_sessions_are_correct() {
     let [up, down] = written(plan.apply(TableUpdate::Session(entry))).expect("session is offloaded");
     assert_eq!((up.price, down.price > 0, down.inner), (0, true, [10, 0, 0, 1]));
     let to = (tunnel_id(5), session_id(11));
-    let switched = TableUpdate::Onward((tunnel_id(4), session_id(10)), Some(to));
+    let switched = TableUpdate::OtherLeg((tunnel_id(4), session_id(10)), Some(to));
     let [up, down] = written(plan.apply(switched)).expect("session is offloaded");
     assert_eq!((up.ids, down.ids[2..].to_vec()), ([0, 4, 0, 10], vec![0x70, 10]));
     assert_eq!((down.inner, down.price > 0), (up.inner, true), "a share of an aggregate needs the rate");

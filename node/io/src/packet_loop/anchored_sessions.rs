@@ -68,7 +68,7 @@ impl Worker {
     /// owns the session.
     pub(super) fn forward_to_owner(&mut self, index: u32, length: usize) {
         let session = self.table.session(index);
-        if !session.open && session.shared.onward().is_none() {
+        if !session.open && session.shared.other_leg().is_none() {
             return self.count_drops_of(index, DropReason::NotOpen, 1);
         }
         let packet = &self.send.slot()[HEADROOM..HEADROOM + length];

@@ -225,7 +225,7 @@ impl Worker {
                 self.count_drops_of(session, DropReason::Isolated, 1);
             }
             UplinkAction::Packet { session, .. }
-            | UplinkAction::Onward { session, .. }
+            | UplinkAction::Switched { session, .. }
             | UplinkAction::Ethernet { session, .. }
                 if tos & ECN != 0 && !propagate_ecn(&action, tos, octets) =>
             {
@@ -273,7 +273,7 @@ impl Worker {
                 }
             }
             UplinkAction::LcpEcho { session, packet } => self.answer_lcp_echo(session, &octets[packet]),
-            UplinkAction::Onward { session, to, frame } => {
+            UplinkAction::Switched { session, to, frame } => {
                 self.report_terminate_request(session, &octets[frame.clone()]);
                 self.switch_frame(session, to, &octets[frame], tos & !ECN);
             }
@@ -382,7 +382,7 @@ fn propagate_ecn(action: &UplinkAction, tos: u8, datagram: &mut [u8]) -> bool {
     let is_marked = tos & ECN == ecn::CE;
     match action {
         UplinkAction::Packet { packet, .. } => ecn::propagate(&mut datagram[packet.clone()], tos),
-        UplinkAction::Onward { frame, .. } if is_marked => ecn::mark_ppp(&mut datagram[frame.clone()]),
+        UplinkAction::Switched { frame, .. } if is_marked => ecn::mark_ppp(&mut datagram[frame.clone()]),
         UplinkAction::Ethernet { frame, .. } if is_marked => ecn::mark_ethernet(&mut datagram[frame.clone()]),
         _ => true,
     }

@@ -157,7 +157,7 @@ impl Worker {
             }
             let is_ours = if session.sequencing { shared.sequence.is_here() } else { plan.is_prober };
             let is_due =
-                line.visit(plan, &shared.meter) && self.forwards && is_ours && shared.onward().is_none();
+                line.visit(plan, &shared.meter) && self.forwards && is_ours && shared.other_leg().is_none();
             let (id, node) = (is_due.then(|| line.send(began))?, plan.node);
             if ignore_loss {
                 line.exclude_probes_from_loss();

@@ -191,8 +191,8 @@ mod tests {
         inbound.limits =
             RateLimits::default().within(AggregateMembership { numbers: [0, 7, 0], weight: 1 }, true);
         [inbound, outbound].into_iter().for_each(|leg| worker.table.apply(TableUpdate::Session(leg)));
-        worker.table.apply(TableUpdate::Onward(ids[0], Some(ids[1])));
-        worker.table.apply(TableUpdate::Onward(ids[1], Some(ids[0])));
+        worker.table.apply(TableUpdate::OtherLeg(ids[0], Some(ids[1])));
+        worker.table.apply(TableUpdate::OtherLeg(ids[1], Some(ids[0])));
         worker.now = Duration::from_secs(100);
         for (direction, from, reason) in
             [(Direction::Up, 11, DropReason::RateUp), (Direction::Down, 12, DropReason::RateDown)]

@@ -48,7 +48,7 @@ fn lagging_thread_does_not_undo_the_settings_of_a_login() {
 #[test]
 fn lagging_thread_does_not_restore_the_old_target_of_a_switched_session() {
     let switch =
-        |to| TableUpdate::Onward((tunnel_id(4), session_id(10)), Some((tunnel_id(5), session_id(to))));
+        |to| TableUpdate::OtherLeg((tunnel_id(4), session_id(10)), Some((tunnel_id(5), session_id(to))));
     let call = TableUpdate::Session(session(4, 10, [10, 0, 0, 1]));
     let changes = with_lagging_thread(&[call, switch(1)], switch(2));
     let Some(MapUpdate::Write(flows, _)) = changes.first() else { panic!("the XDP entry has not changed") };

@@ -17,7 +17,7 @@ const IN_DRIVER: u32 = 4;
 #[derive(Clone, Debug)]
 pub struct XdpAttachment {
     /// Index of the interface.
-    pub card: u32,
+    pub nic: u32,
     /// The descriptor of the BPF link.
     pub link: Arc<File>,
     /// Whether the fast path sends packets through this NIC.
@@ -29,7 +29,7 @@ impl XdpAttachment {
     pub(super) fn new(nic: u32, program: impl AsFd) -> io::Result<Self> {
         let link = bpf(LINK_CREATE, &[fd_number(&program), nic, XDP, IN_DRIVER])?;
         Ok(Self {
-            card: nic,
+            nic,
             // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
             link: Arc::new(unsafe { File::from_raw_fd(link) }),
             is_open: false,

@@ -92,7 +92,7 @@ pub(crate) fn are_due_at_start(config: FastPathConfig<'_>, inherited: &[XdpAttac
 }
 
 fn attached_nics<'a>(hooks: &[XdpAttachment], links: &'a [Link]) -> impl Iterator<Item = &'a Link> {
-    links.iter().filter(|link| hooks.iter().any(|hook| hook.card == link.index))
+    links.iter().filter(|link| hooks.iter().any(|hook| hook.nic == link.index))
 }
 
 /// Lists the interfaces. The list is empty if the kernel does not answer, and the first periodic NIC check

@@ -85,7 +85,7 @@ impl NicAttachments {
             is_inherited: !inherited.is_empty(),
             attached: inherited
                 .into_iter()
-                .map(|hook| (hook.card, AttachedNic::from_attachment(hook)))
+                .map(|hook| (hook.nic, AttachedNic::from_attachment(hook)))
                 .collect(),
         })
     }
@@ -110,11 +110,11 @@ impl NicAttachments {
             if let Err(error) = hook.switch_to(self.descriptor()) {
                 tracing::warn!(
                     target: LOG_TARGET,
-                    card = hook.card,
+                    nic = hook.nic,
                     %error,
                     "fast path: cannot replace the XDP program on an interface; detaching the old one"
                 );
-                refusing.push(hook.card);
+                refusing.push(hook.nic);
             }
         }
         refusing
@@ -186,7 +186,7 @@ impl NicAttachments {
     /// Allows the XDP program to send through this interface, on the CPUs below `cpus`.
     pub(super) fn open(&mut self, exit: EgressInterface, cpus: u32) -> Result<(), MapError> {
         let [high, low] = exit.vlan.unwrap_or_default().to_be_bytes();
-        let entry = EgressEntry { port: exit.card, tag: [0, u8::from(exit.vlan.is_some()), high, low], cpus };
+        let entry = EgressEntry { port: exit.nic, tag: [0, u8::from(exit.vlan.is_some()), high, low], cpus };
         self.exits.insert(&exit.interface, &entry, 0)
     }
 

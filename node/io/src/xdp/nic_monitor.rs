@@ -105,7 +105,7 @@ impl NicMonitor {
             tun: config.tun.to_owned(),
             tun_index: index_of(config.tun)?,
             simulates_resets: config.simulates_resets,
-            nics: ports.bpf_links().map(|hook| (hook.card, inherit(hook))).collect(),
+            nics: ports.bpf_links().map(|hook| (hook.nic, inherit(hook))).collect(),
             ports,
             trunks,
             neighbours,
@@ -153,7 +153,7 @@ impl NicMonitor {
     /// Returns the BPF links of all NICs that have the XDP program.
     pub(super) fn bpf_links(&self) -> Vec<XdpAttachment> {
         let with_state = |hook: &XdpAttachment| XdpAttachment {
-            is_open: self.nics.get(&hook.card).is_some_and(|nic| !nic.exits.is_empty()),
+            is_open: self.nics.get(&hook.nic).is_some_and(|nic| !nic.exits.is_empty()),
             ..hook.clone()
         };
         self.ports.bpf_links().map(with_state).collect()
@@ -390,7 +390,7 @@ impl NicMonitor {
         if nics.is_empty() {
             why.get_or_insert_with(|| "no subscriber is online".to_owned());
         }
-        FastPathStatus { cards: nics, pending, why: why.or_else(|| around.hidden_vrf_tags()) }
+        FastPathStatus { nics, pending, why: why.or_else(|| around.hidden_vrf_tags()) }
     }
 
     /// Opens the egress interfaces of a NIC, or closes them and returns the reason.

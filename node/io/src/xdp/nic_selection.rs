@@ -45,7 +45,7 @@ pub(crate) struct EgressInterface {
     /// The interface index.
     pub interface: u32,
     /// The index of the underlying NIC.
-    pub card: u32,
+    pub nic: u32,
     /// The VLAN ID, if the interface is a VLAN.
     pub vlan: Option<u16>,
 }
@@ -215,7 +215,7 @@ pub(crate) fn egress_interfaces(nic: u32, links: &[Link]) -> Vec<EgressInterface
     let stacked =
         links.iter().filter(|link| underlying_nic(link.index, links).is_ok_and(|below| below.index == nic));
     stacked
-        .map(|link| EgressInterface { interface: link.index, card: nic, vlan: link.vlan.map(|vlan| vlan.id) })
+        .map(|link| EgressInterface { interface: link.index, nic, vlan: link.vlan.map(|vlan| vlan.id) })
         .collect()
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FastPathStatus {
     /// The NICs through which packets leave. Empty if the fast path is off.
-    pub cards: Vec<String>,
+    pub nics: Vec<String>,
     /// The NICs that need the XDP program but do not have it yet, because attaching it resets their links.
     pub pending: Vec<String>,
     /// Why the fast path is off, or does not use all NICs.
@@ -29,8 +29,8 @@ impl FastPathStatus {
 
 impl fmt::Display for FastPathStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let nics = self.cards.join(", ");
-        match (self.cards.is_empty(), self.why.as_deref()) {
+        let nics = self.nics.join(", ");
+        match (self.nics.is_empty(), self.why.as_deref()) {
             (true, why) => write!(f, "off: {}", why.unwrap_or("no interface has been tested yet")),
             (false, None) => write!(f, "active on {nics}"),
             (false, Some(why)) => write!(f, "active on {nics}, but not on all interfaces: {why}"),

@@ -126,7 +126,7 @@ fn invalid_packets_are_counted_and_dropped() {
 /// Restores a session from its row.
 fn restore_session(row: PppRow, seed: u64) -> Session {
     let row = SessionRow { session_id: 5, peer_session_id: 6, ppp: Some(row), ..SessionRow::default() };
-    let mut session = Session::born(now(SECOND), Arc::default(), Arc::new(row), None, seed);
+    let mut session = Session::restore(now(SECOND), Arc::default(), Arc::new(row), None, seed);
     session.serve_as(duid());
     session
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use holdfast_cluster::limits::RIDE_THROUGH_FROM;
 use holdfast_cluster::liveness::Health;
-use holdfast_cluster::ways::{Extent, Ways};
+use holdfast_cluster::reachability::{Extent, Reachability};
 
 /// Ride-through begins at least this long after the lease has ended. An election takes less, and LACs wait much longer.
 pub const DELAY: Duration = Duration::from_secs(5);
@@ -43,7 +43,7 @@ pub struct RideThroughInputs {
     /// in sync with a leader, or if the node was removed from the cluster.
     pub forward_until: Duration,
     /// Whether this node has routes to the LACs and to the core network.
-    pub routes: Ways,
+    pub routes: Reachability,
     /// This node's health.
     pub health: Health,
     /// The best connectivity to the LACs and the core among the other nodes that are healthy and have a
@@ -204,7 +204,7 @@ impl RideThroughDecider {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::ways::Way;
+    use holdfast_cluster::reachability::RouteState;
 
     use super::*;
 
@@ -269,7 +269,7 @@ mod tests {
             RideThroughMode::Unable(NoRideThroughReason::NotFinalized)
         );
         assert_eq!(
-            mode(110, |seen| seen.routes.core = Way::Lost),
+            mode(110, |seen| seen.routes.core = RouteState::Lost),
             RideThroughMode::Unable(NoRideThroughReason::NoRoute)
         );
         assert_eq!(mode(110, |seen| seen.forward_until = Duration::ZERO), RideThroughMode::Normal);

@@ -99,9 +99,7 @@ pub fn static_tunnel(
         ..TunnelRow::default()
     };
     row.set_receive_window(1);
-    let mut control = ControlRow::default();
-    control.is_static = true;
-    row.set_control(Some(control));
+    row.set_control(Some(ControlRow { is_static: true, ..ControlRow::default() }));
     row
 }
 

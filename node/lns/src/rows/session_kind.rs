@@ -1,6 +1,6 @@
 //! What kind of session a row describes.
 //!
-//! The stored row only implies its kind, by the optional fields `site`, `caller` and `onward`, and by its
+//! The stored row only implies its kind, by the optional fields `site`, `caller` and `next_lns`, and by its
 //! Ethernet part. The daemon tests those fields only here. Three questions have separate types, because their
 //! answers do not follow from each other: an outgoing call (RFC 2661 §7.5) is placed by the side that also
 //! terminates PPP.
@@ -22,7 +22,7 @@
 //! enums.
 
 use holdfast_cluster::Initiator;
-use holdfast_cluster::records::{Caller, Onward, SessionRow, Site};
+use holdfast_cluster::records::{Caller, NextLnsRow, SessionRow, Site};
 use holdfast_protocol::{CallRole, SessionIds};
 
 /// The service that a session's call carries.
@@ -42,7 +42,7 @@ pub enum SessionKind<'a> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum SwitchedCallLeg<'a> {
     /// The call from the LAC, with the LNS that has accepted the session.
-    Inbound(&'a Onward),
+    Inbound(&'a NextLnsRow),
     /// The call to the next LNS, with the inbound leg that it belongs to.
     Outbound(&'a Caller),
 }
@@ -72,7 +72,7 @@ pub enum PppRole {
 impl<'a> SessionKind<'a> {
     /// Determines the kind from a row. A row has at most one of `site`, `caller` and `next_lns`.
     pub fn of(row: &'a SessionRow) -> Self {
-        match (&row.site, &row.caller, &row.onward) {
+        match (&row.site, &row.caller, &row.next_lns) {
             (None, None, None) if row.is_ethernet() => Self::Ethernet,
             (None, None, None) => Self::Terminated,
             (None, None, Some(next_lns)) => Self::Switched(SwitchedCallLeg::Inbound(next_lns)),
@@ -124,7 +124,7 @@ impl<'a> SessionKind<'a> {
     }
 
     /// For an inbound leg: the LNS that has accepted the session.
-    pub fn next_lns(self) -> Option<&'a Onward> {
+    pub fn next_lns(self) -> Option<&'a NextLnsRow> {
         match self {
             Self::Switched(SwitchedCallLeg::Inbound(next_lns)) => Some(next_lns),
             Self::Terminated
@@ -198,12 +198,11 @@ mod tests {
 
     #[test]
     fn each_session_kind_maps_to_its_call_role_and_ppp_role() {
-        let row =
-            |site, caller, next_lns| SessionRow { site, caller, onward: next_lns, ..SessionRow::default() };
+        let row = |site, caller, next_lns| SessionRow { site, caller, next_lns, ..SessionRow::default() };
         let (received, placed) = ((Initiator::Peer, CallRole::Lns), (Initiator::Local, CallRole::Lac));
         for (row, call, ppp_role) in [
             (row(None, None, None), received, PppRole::Server),
-            (row(None, None, Some(Onward::default())), received, PppRole::Relay),
+            (row(None, None, Some(NextLnsRow::default())), received, PppRole::Relay),
             (row(None, Some(Caller::default()), None), placed, PppRole::Relay),
             (row(Some(Box::default()), None, None), placed, PppRole::Client),
         ] {

@@ -13,27 +13,36 @@ pub use session_parameters::{CookieLength, DialSettings, mirror, remote_end_id, 
 /// The state of a tunnel's control connection, if it uses L2TPv3.
 pub fn control(row: &TunnelRow) -> Option<Control> {
     let stored = row.control()?;
-    let mut control = Control::default();
-    (control.router_id, control.id_suffix, control.peer_id) =
-        (stored.router_id, stored.id_suffix as u16, row.peer_tunnel_id);
-    control.digest = stored.digest.and_then(|kind| Algorithm::from_wire(kind as u8));
-    (control.nonce, control.peer_nonce) = (stored.nonce, stored.peer_nonce);
-    (control.is_cisco, control.has_cisco_digest) = (stored.is_cisco, stored.has_cisco_digest);
-    (control.may_fall_back, control.has_secret) = (stored.may_fall_back, stored.has_secret);
-    control.peer_types = stored.peer_types.iter().map(|kind| *kind as u16).collect();
-    Some(control)
+    Some(Control {
+        router_id: stored.router_id,
+        id_suffix: stored.id_suffix as u16,
+        peer_id: row.peer_tunnel_id,
+        digest: stored.digest.and_then(|kind| Algorithm::from_wire(kind as u8)),
+        nonce: stored.nonce,
+        peer_nonce: stored.peer_nonce,
+        is_cisco: stored.is_cisco,
+        has_cisco_digest: stored.has_cisco_digest,
+        may_fall_back: stored.may_fall_back,
+        has_secret: stored.has_secret,
+        peer_types: stored.peer_types.iter().map(|kind| *kind as u16).collect(),
+    })
 }
 
 /// The inverse of [`control`], except for the peer's ID.
 pub(crate) fn control_row(control: &Control) -> ControlRow {
-    let mut row = ControlRow::default();
-    (row.router_id, row.id_suffix) = (control.router_id, control.id_suffix.into());
-    row.digest = control.digest.map(|algorithm| algorithm.wire().into());
-    (row.nonce, row.peer_nonce) = (control.nonce.clone(), control.peer_nonce.clone());
-    (row.is_cisco, row.has_cisco_digest) = (control.is_cisco, control.has_cisco_digest);
-    (row.may_fall_back, row.has_secret) = (control.may_fall_back, control.has_secret);
-    row.peer_types = control.peer_types.iter().copied().map(u32::from).collect();
-    row
+    ControlRow {
+        router_id: control.router_id,
+        id_suffix: control.id_suffix.into(),
+        digest: control.digest.map(|algorithm| algorithm.wire().into()),
+        nonce: control.nonce.clone(),
+        peer_nonce: control.peer_nonce.clone(),
+        is_cisco: control.is_cisco,
+        has_cisco_digest: control.has_cisco_digest,
+        may_fall_back: control.may_fall_back,
+        has_secret: control.has_secret,
+        peer_types: control.peer_types.iter().copied().map(u32::from).collect(),
+        ..ControlRow::default()
+    }
 }
 
 /// The state of a session, if it uses L2TPv3.
@@ -47,26 +56,33 @@ pub fn pseudowire(row: &SessionRow) -> Option<Pseudowire> {
         }
     };
     let stored = row.pseudowire()?;
-    let mut wire = Pseudowire::default();
-    (wire.kind, wire.peer_id, wire.peer_status) =
-        (stored.kind as u16, row.peer_session_id, stored.peer_status as u16);
-    (wire.remote_end_id, wire.send, wire.receive) =
-        (stored.remote_end_id, format(stored.send), format(stored.receive));
-    Some(wire)
+    Some(Pseudowire {
+        kind: stored.kind as u16,
+        peer_id: row.peer_session_id,
+        peer_status: stored.peer_status as u16,
+        remote_end_id: stored.remote_end_id,
+        send: format(stored.send),
+        receive: format(stored.receive),
+        ..Pseudowire::default()
+    })
 }
 
 /// The inverse of [`pseudowire`].
 pub(crate) fn store_pseudowire(row: &mut SessionRow, wire: &Pseudowire) {
     let format = |format: &Format| {
-        let mut row = FormatRow::default();
-        (row.cookie, row.sublayer, row.sequencing) =
-            (format.cookie.as_bytes().to_vec(), format.sublayer, format.sequencing);
-        Some(row)
+        Some(FormatRow {
+            cookie: format.cookie.as_bytes().to_vec(),
+            sublayer: format.sublayer,
+            sequencing: format.sequencing,
+        })
     };
-    let mut stored = PseudowireRow::default();
-    (stored.kind, stored.peer_status) = (wire.kind.into(), wire.peer_status.into());
-    (stored.remote_end_id, stored.send, stored.receive) =
-        (wire.remote_end_id.clone(), format(&wire.send), format(&wire.receive));
+    let stored = PseudowireRow {
+        kind: wire.kind.into(),
+        peer_status: wire.peer_status.into(),
+        remote_end_id: wire.remote_end_id.clone(),
+        send: format(&wire.send),
+        receive: format(&wire.receive),
+    };
     row.set_pseudowire(&stored);
     row.peer_session_id = wire.peer_id;
     row.sequencing_required = wire.send.sequencing;

@@ -7,7 +7,7 @@ const NOW: Now = Now { monotonic: Duration::from_secs(1), table_ms: 1_000, elaps
 
 fn new_session(seed: u64) -> Session {
     let row = SessionRow { session_id: 5, peer_session_id: 6, ..SessionRow::default() };
-    let mut session = Session::born(NOW, Arc::default(), Arc::new(row), None, seed);
+    let mut session = Session::restore(NOW, Arc::default(), Arc::new(row), None, seed);
     proposed_serials(&mut session);
     session
 }
@@ -32,7 +32,7 @@ fn open_session() -> Session {
     };
     let row = SessionRow { session_id: 5, peer_session_id: 6, ppp: Some(ppp), ..SessionRow::default() };
     assert!(row.is_open());
-    Session::born(NOW, Arc::default(), Arc::new(row), None, 1)
+    Session::restore(NOW, Arc::default(), Arc::new(row), None, 1)
 }
 
 /// Returns whether the session survives an hour in which the subscriber answers no echo.

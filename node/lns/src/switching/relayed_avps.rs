@@ -12,7 +12,7 @@ mod disconnect_causes;
 mod idle_detection;
 
 use holdfast_cluster::overloaded::Opened;
-use holdfast_cluster::records::{Onward, PppRow, Quota, SessionRow};
+use holdfast_cluster::records::{NextLnsRow, PppRow, Quota, SessionRow};
 use holdfast_ppp::{AuthRequest, Credential, Handed};
 use holdfast_protocol::avp::VendorAvp;
 use holdfast_protocol::iana::{VENDOR_ADSL_FORUM, proxy_authen};
@@ -109,7 +109,7 @@ pub fn build_proxy_avps(request: &AuthRequest, handed: Handed) -> Option<Proxy> 
 /// subscriber as online.
 pub fn switched_row(
     before: &SessionRow,
-    next_lns: Onward,
+    next_lns: NextLnsRow,
     user: &[u8],
     terms: &SwitchedSessionSettings,
     now: Now,
@@ -124,7 +124,7 @@ pub fn switched_row(
         ..PppRow::default()
     };
     ppp.open_as_switched(Opened { table_ms: now.table_ms, elapsed_ms: now.elapsed_ms });
-    SessionRow { onward: Some(next_lns), ppp: Some(ppp), ..before.clone() }
+    SessionRow { next_lns: Some(next_lns), ppp: Some(ppp), ..before.clone() }
 }
 
 /// The accounting, time limits and quota of a switched session.
@@ -154,7 +154,7 @@ pub fn can_apply(change: &SessionSettingsChange) -> bool {
         idle_timeout_s: None,
         interim_interval_s: None,
         classes: None,
-        order: None,
+        request: None,
         ..change.clone()
     };
     rest.is_empty()

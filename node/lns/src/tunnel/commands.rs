@@ -22,10 +22,9 @@ use super::Tunnel;
 pub enum Command {
     /// Send this datagram to the peer.
     Transmit(Vec<u8>),
-    /// Propose this change, and pass the result to [`Tunnel::handle_verdict`].
-    Propose(Arc<ChangeTunnel>),
-    /// Propose this change together with changes to row extensions (optional stored fields).
-    ProposeExtended(Arc<ChangeTunnel>, Vec<ExtensionChange>),
+    /// Propose this change together with those of the rows' extensions, and pass the result to
+    /// [`Tunnel::handle_result`].
+    Propose(Arc<ChangeTunnel>, Vec<ExtensionChange>),
     /// Propose the removal of the closed tunnel's row (its tombstone), and pass the result to
     /// [`Tunnel::handle_removal`].
     ProposeRemoval,
@@ -81,7 +80,7 @@ pub enum Command {
     Heard,
     /// Request a new generation (fencing token) from the table, which invalidates all pending proposals. Pass
     /// the result to [`Tunnel::take_generation`].
-    TakeLife,
+    TakeGeneration,
     /// The table refused a change of this session. Other sessions are unaffected.
     Refused(Box<RefusedSessionChange>),
     /// Another actor or owner has taken over. Discard this instance and restore the tunnel from its row.

@@ -21,7 +21,7 @@ pub fn has_pending_change(tunnel: &Tunnel, session: SessionId) -> bool {
 
 impl Tunnel {
     /// Handles the table's acceptance or refusal of the change with this `revision`.
-    pub fn handle_verdict(&mut self, now: Now, revision: u64, refusal: Option<Refusal>) {
+    pub fn handle_result(&mut self, now: Now, revision: u64, refusal: Option<Refusal>) {
         match refusal {
             None => {
                 self.release(now, revision);
@@ -120,7 +120,7 @@ impl Tunnel {
         let is_over = matches!(self.state, TunnelState::Closing | TunnelState::Closed);
         ChangeTunnel {
             tunnel_id: u32::from(self.id.get()),
-            life: self.generation.get(),
+            generation: self.generation.get(),
             revision: self.proposals.next_revision(),
             received: (progress.received != self.proposed.received).then_some(u32::from(progress.received)),
             acknowledged: (progress.acknowledged != self.proposed.acknowledged)

@@ -20,7 +20,7 @@ use crate::{Now, terminate_cause};
 pub type ExtensionLists = BTreeMap<Option<SessionId>, Extensions>;
 
 impl Tunnel {
-    /// Loads the stored extension lists. Call it directly after [`Self::born`].
+    /// Loads the stored extension lists. Call it directly after [`Self::restore`].
     pub fn restore_extensions(&mut self, lists: ExtensionLists) {
         self.extensions = lists;
     }
@@ -49,7 +49,7 @@ impl Tunnel {
     /// Ends a tunnel that was just restored from a row that this release cannot decode. Nothing is sent, because the
     /// row may require a protection that this release would leave out.
     pub fn abandon_undecodable(&mut self, now: Now, what: Undecodable) {
-        self.commands.retain(|command| matches!(command, Command::Propose(_)));
+        self.commands.retain(|command| matches!(command, Command::Propose(_, _)));
         self.abandoned = true;
         if self.state != TunnelState::Closed {
             self.end = SessionEndCause {
@@ -110,10 +110,7 @@ impl Tunnel {
 impl OutputAwaitingCommit {
     /// Builds the command that proposes `change` together with these extension changes.
     pub(super) fn proposal(&self, change: Arc<ChangeTunnel>) -> Command {
-        match self.extensions.is_empty() {
-            true => Command::Propose(change),
-            false => Command::ProposeExtended(change, self.extensions.clone()),
-        }
+        Command::Propose(change, self.extensions.clone())
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use holdfast_cluster::records::{Reason, SessionRow, SessionState, TunnelRow, TunnelState};
-use holdfast_cluster::{Initiator, Life};
+use holdfast_cluster::{Generation, Initiator};
 use holdfast_ppp::Seed;
 use holdfast_protocol::{Secret, Settings};
 
@@ -28,7 +28,7 @@ pub struct RestoreParams<'a> {
     /// The rows of the tunnel's sessions.
     pub sessions: &'a [Arc<SessionRow>],
     /// The tunnel's current generation: the fencing token that its changes must carry.
-    pub life: Life,
+    pub generation: Generation,
     /// Seed for the random session IDs.
     pub seed: Seed,
     /// Prefix of the Acct-Session-Ids, unique to this process.
@@ -42,7 +42,7 @@ pub struct RestoreParams<'a> {
 impl Tunnel {
     /// Starts a tunnel from its row. Unacknowledged messages are sent and connected sessions are started
     /// immediately.
-    pub fn born(now: Now, settings: Settings, params: &RestoreParams<'_>) -> Self {
+    pub fn restore(now: Now, settings: Settings, params: &RestoreParams<'_>) -> Self {
         let id = params.row.id().expect("a row in the table has a tunnel id");
         rows::prefetch(params.sessions.iter());
         let mut connection = l2tpv3::restore(now, settings, params);
@@ -59,7 +59,7 @@ impl Tunnel {
         };
         let mut tunnel = Self {
             id,
-            generation: params.life,
+            generation: params.generation,
             proposed: connection.progress(),
             connection,
             gap: SequenceGapDetector::new(now.monotonic),

@@ -2,10 +2,10 @@
 //! affected, and any other whose address has gone to another tunnel meanwhile.
 //!
 //! A resubmitted copy of the refused change may still be in flight, and could be accepted. The tunnel
-//! therefore requests a new generation (`Life`), the fencing token that each change carries. That invalidates
+//! therefore requests a new generation (`Generation`), the fencing token that each change carries. That invalidates
 //! all its earlier proposals:
 //!
-//! 1. The tunnel emits `TakeLife`. Until the table grants the generation, all changes are queued and none is
+//! 1. The tunnel emits `TakeGeneration`. Until the table grants the generation, all changes are queued and none is
 //!    proposed.
 //! 2. `take_generation` releases the output of the changes that the table has already accepted.
 //! 3. The other changes are proposed again without the refused session's part. Their output stays held.
@@ -21,7 +21,7 @@ use std::time::Duration;
 use holdfast_cluster::commands::{ExtensionChange, SessionChange, session_change};
 use holdfast_cluster::records::{SessionRow, SessionState, TunnelRow};
 use holdfast_cluster::table::AddressRefusal;
-use holdfast_cluster::{Life, Refusal};
+use holdfast_cluster::{Generation, Refusal};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
@@ -55,7 +55,7 @@ impl Tunnel {
         }
         self.refused_change =
             Some(RefusedChange { revision, refusal, renew_at: now.monotonic + GENERATION_RETRY_INTERVAL });
-        self.commands.push_back(Command::TakeLife);
+        self.commands.push_back(Command::TakeGeneration);
     }
 
     /// Resumes under the new generation `generation`, given the table's current rows. No other actor may have
@@ -64,7 +64,7 @@ impl Tunnel {
     pub fn take_generation(
         &mut self,
         now: Now,
-        generation: Life,
+        generation: Generation,
         row: &TunnelRow,
         sessions: &[Arc<SessionRow>],
         rival: impl Fn(&SessionRow) -> Option<SessionIds>,
@@ -84,7 +84,7 @@ impl Tunnel {
             }
         }
         for in_flight in self.proposals.renew(now.monotonic) {
-            Arc::make_mut(&mut in_flight.change).life = generation.get();
+            Arc::make_mut(&mut in_flight.change).generation = generation.get();
             self.commands.push_back(extensions::resubmit(in_flight));
         }
         self.process_pending(now);
@@ -188,7 +188,7 @@ impl Tunnel {
         match &mut self.refused_change {
             Some(change) if change.renew_at <= now.monotonic => {
                 change.renew_at = now.monotonic + GENERATION_RETRY_INTERVAL;
-                self.commands.push_back(Command::TakeLife);
+                self.commands.push_back(Command::TakeGeneration);
             }
             Some(_) => {}
             None => {
@@ -252,12 +252,12 @@ mod tests {
             v3: None,
             row: &row(1),
             sessions: &[],
-            life: Life::new(1),
+            generation: Generation::new(1),
             seed: 1.into(),
             accounting_prefix: 1,
             max_sessions: 100,
         };
-        let mut tunnel = Tunnel::born(NOW, Settings::default(), &params);
+        let mut tunnel = Tunnel::restore(NOW, Settings::default(), &params);
         for call in calls {
             tunnel.sessions.insert(id(*call));
             tunnel.changes.push_back(put(self::call(*call), None));
@@ -281,10 +281,10 @@ mod tests {
     fn proposed(commands: &[Command]) -> Vec<(u64, u64, Vec<u16>)> {
         let of = |change: &ChangeTunnel| {
             let sessions = change.sessions.iter().filter_map(SessionChange::id);
-            (change.life, change.revision, sessions.map(SessionId::get).collect())
+            (change.generation, change.revision, sessions.map(SessionId::get).collect())
         };
         let changes = commands.iter().filter_map(|command| match command {
-            Command::Propose(change) => Some(of(change)),
+            Command::Propose(change, _) => Some(of(change)),
             _ => None,
         });
         changes.collect()
@@ -293,13 +293,13 @@ mod tests {
     #[test]
     fn call_refused_by_the_cluster_is_cleared_and_other_calls_continue() {
         let mut tunnel = with_calls(&[1, 2, 3]);
-        tunnel.handle_verdict(NOW, 2, None);
-        tunnel.handle_verdict(NOW, 3, refusal(2));
+        tunnel.handle_result(NOW, 2, None);
+        tunnel.handle_result(NOW, 3, refusal(2));
         let gap = Refusal::RevisionGap { revision: 4, current: 2 };
-        tunnel.handle_verdict(NOW, 4, Some(gap));
+        tunnel.handle_result(NOW, 4, Some(gap));
         let commands = drain(&mut tunnel);
-        assert_matches!(commands[..], [Command::TakeLife], "once: {commands:?}");
-        tunnel.take_generation(NOW, Life::new(5), &row(2), &[Arc::new(call(1))], |_| None);
+        assert_matches!(commands[..], [Command::TakeGeneration], "once: {commands:?}");
+        tunnel.take_generation(NOW, Generation::new(5), &row(2), &[Arc::new(call(1))], |_| None);
         let commands = drain(&mut tunnel);
         assert_eq!(proposed(&commands), [(5, 3, vec![]), (5, 4, vec![3])]);
         let cleared = |command: &Command| matches!(command, Command::Refused(it) if it.session == id(2) && it.row.is_none());
@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn tunnel_proposes_no_change_while_it_retries_for_a_new_generation() {
         let mut tunnel = with_calls(&[1]);
-        tunnel.handle_verdict(NOW, 2, refusal(1));
+        tunnel.handle_result(NOW, 2, refusal(1));
         drain(&mut tunnel);
         tunnel.changes.push_back(put(call(2), None));
         let later = Now { monotonic: NOW.monotonic + GENERATION_RETRY_INTERVAL, ..NOW };
@@ -318,16 +318,16 @@ mod tests {
         tunnel.handle_timeout(later);
         let commands = drain(&mut tunnel);
         assert!(proposed(&commands).is_empty());
-        let is_renewal = |command: &&Command| matches!(command, Command::TakeLife);
+        let is_renewal = |command: &&Command| matches!(command, Command::TakeGeneration);
         assert_eq!(commands.iter().filter(is_renewal).count(), 1);
     }
 
     #[test]
     fn refusal_has_no_effect_if_the_resubmitted_change_was_accepted() {
         let mut tunnel = with_calls(&[1, 2]);
-        tunnel.handle_verdict(NOW, 2, refusal(1));
+        tunnel.handle_result(NOW, 2, refusal(1));
         drain(&mut tunnel);
-        tunnel.take_generation(NOW, Life::new(5), &row(2), &[Arc::new(call(1))], |_| None);
+        tunnel.take_generation(NOW, Generation::new(5), &row(2), &[Arc::new(call(1))], |_| None);
         let commands = drain(&mut tunnel);
         assert_eq!(proposed(&commands), [(5, 3, vec![2])]);
         assert!(!commands.iter().any(|command| matches!(command, Command::Refused(_))));
@@ -344,7 +344,7 @@ mod tests {
         tunnel.change_extension(set(last));
         tunnel.process_pending(NOW);
         let parts = drain(&mut tunnel).into_iter().filter_map(|command| match command {
-            Command::ProposeExtended(_, extensions) => Some(extensions),
+            Command::Propose(_, extensions) => Some(extensions),
             _ => None,
         });
         assert_eq!(Vec::from_iter(parts), [[set(1)], [set(last)]]);
@@ -355,29 +355,29 @@ mod tests {
         let mark = holdfast_cluster::records::AuditDue::new(7, 8);
         let set = ExtensionChange::set(&mark);
         let mut tunnel = with_calls(&[1]);
-        tunnel.handle_verdict(NOW, 2, None);
+        tunnel.handle_result(NOW, 2, None);
         tunnel.change_extension(set.clone());
         tunnel.change_extension(set.clone().of_session(id(1)));
         tunnel.process_pending(NOW);
-        assert_matches!(&drain(&mut tunnel)[..], [Command::ProposeExtended(_, both)] if both.len() == 2);
+        assert_matches!(&drain(&mut tunnel)[..], [Command::Propose(_, both)] if both.len() == 2);
         assert_eq!(tunnel.extension(Some(id(1))), Some(mark));
 
-        tunnel.handle_verdict(NOW, 3, refusal(1));
-        tunnel.take_generation(NOW, Life::new(5), &row(2), &[Arc::new(call(1))], |_| None);
+        tunnel.handle_result(NOW, 3, refusal(1));
+        tunnel.take_generation(NOW, Generation::new(5), &row(2), &[Arc::new(call(1))], |_| None);
         let repeated = drain(&mut tunnel).into_iter().find_map(|command| match command {
-            Command::ProposeExtended(change, extensions) => Some((change.life, extensions)),
+            Command::Propose(change, extensions) => Some((change.generation, extensions)),
             _ => None,
         });
         assert_eq!(repeated, Some((5, vec![set])));
-        tunnel.handle_verdict(NOW, 3, None);
+        tunnel.handle_result(NOW, 3, None);
         assert_eq!([None, Some(id(1))].map(|row| tunnel.extension(row)), [Some(mark), None]);
     }
 
     #[test]
     fn tunnel_with_an_outdated_generation_restarts() {
         let mut tunnel = with_calls(&[1]);
-        let deposed = Refusal::Deposed { life: Life::new(1), current: Life::new(2) };
-        tunnel.handle_verdict(NOW, 2, Some(deposed));
+        let deposed = Refusal::Deposed { generation: Generation::new(1), current: Generation::new(2) };
+        tunnel.handle_result(NOW, 2, Some(deposed));
         assert_matches!(drain(&mut tunnel)[..], [Command::Rebirth(_)]);
     }
 }

@@ -31,12 +31,12 @@ fn restore_tunnel(row: &TunnelRow) -> Tunnel {
         v3: None,
         row,
         sessions: &[],
-        life: Life::new(1),
+        generation: Generation::new(1),
         seed: 1.into(),
         accounting_prefix: 1,
         max_sessions: 65_535,
     };
-    let mut tunnel = Tunnel::born(NOW, Settings::default(), &params);
+    let mut tunnel = Tunnel::restore(NOW, Settings::default(), &params);
     drain(&mut tunnel);
     tunnel
 }
@@ -60,14 +60,14 @@ fn commands_wait_until_all_parts_of_a_split_change_are_accepted() {
     let sizes: Vec<_> = drain(&mut tunnel)
         .into_iter()
         .filter_map(|command| match command {
-            Command::Propose(change) => Some((change.revision, change.sessions.len())),
+            Command::Propose(change, _) => Some((change.revision, change.sessions.len())),
             _ => None,
         })
         .collect();
     assert_eq!(sizes, [(2, SESSION_CHANGES_MAX), (3, 1)]);
-    tunnel.handle_verdict(NOW, 2, None);
+    tunnel.handle_result(NOW, 2, None);
     assert!(drain(&mut tunnel).is_empty(), "a partial commit releases no output");
-    tunnel.handle_verdict(NOW, 3, None);
+    tunnel.handle_result(NOW, 3, None);
     let freed = drain(&mut tunnel);
     assert_matches!(freed[..], [Command::StopSession(id)] if id == session(5));
 }
@@ -82,12 +82,12 @@ fn closed_tunnel_past_its_deadline_is_removed_without_retransmitting() {
         v3: None,
         row: &over,
         sessions: &[],
-        life: Life::new(1),
+        generation: Generation::new(1),
         seed: 1.into(),
         accounting_prefix: 1,
         max_sessions: 1,
     };
-    let mut tunnel = Tunnel::born(NOW, Settings::default(), &params);
+    let mut tunnel = Tunnel::restore(NOW, Settings::default(), &params);
     assert!(drain(&mut tunnel).is_empty());
     tunnel.handle_timeout(NOW);
     assert_matches!(drain(&mut tunnel)[..], [Command::ProposeRemoval]);
@@ -117,8 +117,8 @@ fn v_49_static_tunnel_neither_accepts_nor_sends_control_messages() {
     tunnel.probe(NOW);
     assert_matches!(drain(&mut tunnel)[..], [Command::Count(TunnelCounter::ControlDropped)]);
     tunnel.close(NOW, ResultCode::new(1), terminate_cause::ADMIN_RESET);
-    tunnel.handle_verdict(NOW, 1, None);
-    assert_matches!(drain(&mut tunnel)[..], [Command::Propose(_)]);
+    tunnel.handle_result(NOW, 1, None);
+    assert_matches!(drain(&mut tunnel)[..], [Command::Propose(_, _)]);
     assert_eq!(tunnel.state(), TunnelState::Closed);
 }
 
@@ -130,7 +130,7 @@ fn deliver(tunnel: &mut Tunnel, [ns, nr]: [u16; 2], avps: &[(u8, &[u8])]) -> Vec
     }
     message[3] = message.len() as u8;
     tunnel.handle_input(NOW, &message);
-    tunnel.handle_verdict(NOW, tunnel.proposals.next_revision() - 1, None);
+    tunnel.handle_result(NOW, tunnel.proposals.next_revision() - 1, None);
     drain(tunnel)
 }
 
@@ -183,7 +183,7 @@ fn a_rejected_login_keeps_its_reason_if_the_peer_closes_the_tunnel() {
     tunnel.handle_request(NOW, session(5), SessionRequest::Refused(reason.clone()));
     let removal = RemoveSession { session_id: 5, terminate_cause: terminate_cause::PORT_ERROR, reason };
     let changes = deliver(&mut tunnel, [1, 1], &STOP_CCN).into_iter().find_map(|command| match command {
-        Command::Propose(change) => Some(change.sessions.clone()),
+        Command::Propose(change, _) => Some(change.sessions.clone()),
         _ => None,
     });
     assert_eq!(changes, Some(vec![removal.into()]));
@@ -194,7 +194,7 @@ fn seconds_until_closed(stall_timeout_s: u64, data: impl Fn(u64) -> SessionData)
     let mut tunnel = restore_tunnel(&row(TunnelState::Established));
     tunnel.sessions.insert(session(5));
     tunnel.probe(NOW);
-    tunnel.handle_verdict(NOW, 2, None);
+    tunnel.handle_result(NOW, 2, None);
     let closed = (0..1_000).find(|second| {
         let now = Now { monotonic: NOW.monotonic + Duration::from_secs(*second), ..NOW };
         tunnel.check_stall(now, Duration::from_secs(stall_timeout_s), |_| data(*second));

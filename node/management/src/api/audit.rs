@@ -145,15 +145,15 @@ pub(crate) fn log_request(operator: Option<OperatorIdentity>, request: &Request)
         Request::Shutdown { .. } => ("stopped the node", String::new()),
         Request::Revoke { certificate, .. } => ("revoked a certificate", certificate.clone()),
         // `TakeTurn` is not logged, because a node repeats it while it waits for the restart lock.
-        Request::Cluster { order }
+        Request::Cluster { operation }
             if !matches!(
-                order,
+                operation,
                 ClusterOperation::Show
                     | ClusterOperation::TakeTurn { .. }
                     | ClusterOperation::Promote { force: false }
             ) =>
         {
-            ("changed the cluster", serde_json::json!(order).to_string())
+            ("changed the cluster", serde_json::json!(operation).to_string())
         }
         _ => return,
     };

@@ -52,7 +52,7 @@ impl OperatorAction {
             Request::Revoke { certificate, node } => {
                 Self::new("revoke", "revoked a certificate").about(certificate).on(*node)
             }
-            Request::Cluster { order } => return Self::of_cluster(*order),
+            Request::Cluster { operation } => return Self::of_cluster(*operation),
             _ => return None,
         })
     }
@@ -95,9 +95,9 @@ impl OperatorAction {
         }
     }
 
-    fn of_cluster(order: ClusterOperation) -> Option<Self> {
+    fn of_cluster(operation: ClusterOperation) -> Option<Self> {
         let on = |code, verb: &str, node| Self::new(code, &format!("{verb} node {node}")).on(node);
-        Some(match order {
+        Some(match operation {
             ClusterOperation::Drain { node } => on("drain", "drained", node),
             ClusterOperation::Undrain { node } => on("undrain", "undrained", node),
             ClusterOperation::Add { node } => on("add", "added", node),

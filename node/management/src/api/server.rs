@@ -158,7 +158,7 @@ pub trait ApiBackend: Send + Sync + 'static {
     /// Runs a cluster command, and returns the resulting cluster status.
     fn cluster(
         &self,
-        order: ClusterOperation,
+        operation: ClusterOperation,
     ) -> impl Future<Output = Result<ClusterStatus, ApiError>> + Send;
 
     /// Lists the problems of the whole cluster, the newest first.
@@ -442,8 +442,8 @@ async fn handle_request<B: ApiBackend>(
         }
         Request::Reload => backend.reload().await.map(Reply::Reloaded),
         Request::Configuration { operation } => backend.configuration(operation).await,
-        Request::Cluster { order } => {
-            backend.cluster(order).await.map(|status| Reply::Cluster(Box::new(status)))
+        Request::Cluster { operation } => {
+            backend.cluster(operation).await.map(|status| Reply::Cluster(Box::new(status)))
         }
         Request::Finalize => backend.finalize().await.map(Reply::Finalized),
         Request::Revoke { certificate, node } => {

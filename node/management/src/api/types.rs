@@ -137,7 +137,8 @@ pub enum Request {
     /// Runs a cluster command. Answered by [`Reply::Cluster`].
     Cluster {
         /// The command to run before the cluster status is reported.
-        order: ClusterOperation,
+        #[serde(rename = "order")]
+        operation: ClusterOperation,
     },
     /// Finalizes an upgrade, which rules out a rollback. Also works on a standalone node. Answered by
     /// [`Reply::Finalized`].

@@ -47,7 +47,7 @@ impl BondDelays {
         for part in records.chunks(RECORDS_PER_MESSAGE).map(<[Record]>::as_flattened) {
             self.handle(node.table.published().me(), part);
             if let Some(members) = &node.members {
-                members.peers().order_all(&Topic::BondDelays.encode(part));
+                members.peers().broadcast(&Topic::BondDelays.encode(part));
             }
         }
     }
@@ -73,7 +73,7 @@ impl BondDelays {
         }
         for ((tunnel, is_unequal), sessions) in marks {
             node.metrics.add(Counter::BondModeChanges, sessions.len() as u64);
-            node.engine.order_tunnel(tunnel, TunnelCommand::MarkDelays(sessions, is_unequal));
+            node.engine.command_tunnel(tunnel, TunnelCommand::MarkDelays(sessions, is_unequal));
         }
     }
 }

@@ -72,7 +72,7 @@ enum CompactionPhase {
     Start,
     /// Waits until the session table's clock reaches `until_ms`, when the hold-down has ended for all
     /// addresses that were free at the start of the round. The accounting records pending at the start have
-    /// sequence numbers below `owed`.
+    /// sequence numbers below `pending_record`.
     Hold {
         until_ms: u64,
         outbox_end: u64,
@@ -184,7 +184,7 @@ impl CompactionRound {
                 // One clock tick longer than the hold-down, to cover a session whose end this node has not
                 // applied yet.
                 until_ms: table.now_ms() + ADDRESS_REST_MS + 2 * TABLE_TIME_STEP_MS,
-                outbox_end: table.next_owed(),
+                outbox_end: table.next_record(),
             },
             CompactionPhase::Hold { until_ms, .. } if table.now_ms() < until_ms => return self.phase,
             CompactionPhase::Hold { outbox_end, .. } | CompactionPhase::Accounting { outbox_end }

@@ -297,7 +297,7 @@ impl HistoryWriter {
             return None;
         }
         if let Some(members) = &self.common.members {
-            members.peers().order_all(&call_history_messages::encode(&record.encode_to_vec()));
+            members.peers().broadcast(&call_history_messages::encode(&record.encode_to_vec()));
         }
         Some(record)
     }

@@ -71,10 +71,10 @@ impl FaultMonitor {
         };
         if let Some(members) = &quality.common.members {
             let has_lease = members.has_lease();
-            let reach = members.ways(me);
+            let reach = members.reachability(me);
             let state = [
                 has_lease,
-                members.is_lonely(),
+                members.lacks_quorum(),
                 members.health(me).is_sick(),
                 reach.lacs.is_sure(),
                 reach.core.is_sure(),

@@ -88,7 +88,7 @@ impl ProbePlanner {
         let mut claims = self.claims(now, tunnels);
         let candidates = members.map(|members| candidates(quality, members, now, &claims));
         self.monitor.update(quality, now, tunnels, candidates.as_deref().unwrap_or_default());
-        let is_isolated = members.is_some_and(Members::is_lonely);
+        let is_isolated = members.is_some_and(Members::lacks_quorum);
         let keepalive_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
         if published.mass_redial.current().is_some() || !published.mass_redial.needed_timeout(now).is_zero() {
             self.redial_until = now + REDIAL_PAUSE;
@@ -200,7 +200,7 @@ fn candidates(
     let others = claims.senders(now).filter(|node| members.is_alive(*node));
     let candidate = |node| ProberCandidate {
         node,
-        has_route: !members.ways(node).lacs.is_absent(),
+        has_route: !members.reachability(node).lacs.is_absent(),
         claims: if node == me { own.clone() } else { claims.of(node) },
     };
     others.chain([me]).filter(|node| !members.is_witness(*node)).map(candidate).collect()

@@ -77,7 +77,7 @@ impl Timeline {
             if let Ok(done) = timeout(QUORUM_WAIT, &mut wait).await {
                 return done;
             }
-            if self.common.members.as_ref().is_some_and(|it| it.is_lonely()) {
+            if self.common.members.as_ref().is_some_and(|it| it.lacks_quorum()) {
                 let text =
                     "this node cannot finish its start, because it cannot reach a quorum of the cluster";
                 self.record_here(raised(&ConditionCode::NoQuorum.with(text)));
@@ -126,7 +126,7 @@ pub(crate) async fn follow_members(timeline: Arc<Timeline>) {
     let (sender, mut inbox) = mpsc::channel(INBOX_MAX);
     members.topics().listen(Topic::Timeline, Arc::new(Inbox(sender, timeline.common.metrics.clone())));
     timeline.until_loaded().await;
-    let send = |to, message: &Message| members.peers().send(to, Frame::Order(encode(message)));
+    let send = |to, message: &Message| members.peers().send(to, Frame::Message(encode(message)));
     // For each connected member, also when the next comparison is due.
     let mut exchanges = BTreeMap::<NodeId, (Exchange, Duration)>::new();
     let mut poll = interval(POLL_INTERVAL);
@@ -192,7 +192,7 @@ fn record_failover(timeline: &Timeline, failover: &Failover) {
 impl TopicListener for Inbox {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         if self.0.try_send((from, message.to_vec())).is_err() {
-            self.1.count(Counter::OrdersDropped);
+            self.1.count(Counter::CommandsDropped);
         }
     }
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use holdfast_cluster::liveness::Health;
-use holdfast_cluster::ways::Extent;
+use holdfast_cluster::reachability::Extent;
 use holdfast_io::anycast::AnnouncementLevel::{self, LastResort, Ready, Withdrawn};
 use holdfast_lns::ride_through::decision;
 
@@ -38,7 +38,7 @@ impl AnnouncementDamper {
         mut inputs: ReadinessInputs,
         well_others: Option<Extent>,
     ) -> AnnouncementLevel {
-        let reach = inputs.ways.map(|ways| ways.now());
+        let reach = inputs.reachability.map(|reachability| reachability.now());
         // An unsteady node is about to stall too, so it gets no further traffic. It keeps what it has taken over.
         if inputs.health == Health::Stalling && self.level == Ready && well_others < reach {
             inputs.health = Health::Unsteady;
@@ -69,15 +69,15 @@ impl AnnouncementDamper {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::ways::{Way, Ways};
+    use holdfast_cluster::reachability::{Reachability, RouteState};
 
     use super::*;
 
     const WHOLE: Option<Extent> = Some(Extent::Whole);
 
     fn healthy() -> ReadinessInputs {
-        let ways = Some(Ways { lacs: Way::There, core: Way::There });
-        ReadinessInputs { ways, others: WHOLE, healthy_others: WHOLE, ..ReadinessInputs::default() }
+        let reachability = Some(Reachability { lacs: RouteState::There, core: RouteState::There });
+        ReadinessInputs { reachability, others: WHOLE, healthy_others: WHOLE, ..ReadinessInputs::default() }
     }
 
     /// Runs for a minute beside unsteady nodes, and returns each change with its time in milliseconds.
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn repeated_faults_keep_the_node_a_last_resort_until_it_is_stable() {
-        let inputs = |ms| ReadinessInputs { is_lonely: flaps(ms), ..healthy() };
+        let inputs = |ms| ReadinessInputs { lacks_quorum: flaps(ms), ..healthy() };
         let mut undamped: Vec<_> = (0..4_000).map(|ms| inputs(ms).standing()).collect();
         undamped.dedup();
         assert_eq!(undamped.len(), 13);
@@ -108,17 +108,17 @@ mod tests {
 
     #[test]
     fn startup_and_rare_faults_cause_no_hold_down() {
-        let inputs = |ms| ReadinessInputs { is_lonely: [0, 2, 40].contains(&(ms / 1_000)), ..healthy() };
+        let inputs = |ms| ReadinessInputs { lacks_quorum: [0, 2, 40].contains(&(ms / 1_000)), ..healthy() };
         let times: Vec<_> = changes(inputs).into_iter().map(|(ms, _)| ms).collect();
         assert_eq!(times, [0, 1_000, 2_000, 3_000, 40_000, 41_000]);
     }
 
     #[test]
     fn hold_down_delays_no_withdrawal_and_ends_if_the_others_lose_their_routes() {
-        let stops = |ms| ReadinessInputs { is_lonely: flaps(ms), ends: ms >= 4_000, ..healthy() };
+        let stops = |ms| ReadinessInputs { lacks_quorum: flaps(ms), ends: ms >= 4_000, ..healthy() };
         assert_eq!(changes(stops).pop(), Some((4_000, Withdrawn)));
         let others = |ms| if ms < 4_000 { WHOLE } else { Some(Extent::Part) };
-        let is_needed = |ms| ReadinessInputs { is_lonely: flaps(ms), others: others(ms), ..healthy() };
+        let is_needed = |ms| ReadinessInputs { lacks_quorum: flaps(ms), others: others(ms), ..healthy() };
         assert_eq!(changes(is_needed).pop(), Some((4_000, Ready)));
     }
 

@@ -71,20 +71,20 @@ fn rank(facts: &ReadinessInputs) -> ForwardingAbility {
             ForwardingAbility::NotForwarding
         }
         () if is_unannounced || facts.health == Health::Hung => ForwardingAbility::Impaired,
-        () => facts.ways.unwrap_or_default().now().into(),
+        () => facts.reachability.unwrap_or_default().now().into(),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::ways::{Extent, Way, Ways};
+    use holdfast_cluster::reachability::{Extent, Reachability, RouteState};
 
     use super::*;
 
     #[test]
     fn member_with_a_failed_session_table_outranks_members_that_cannot_forward() {
         let healthy = || ReadinessInputs {
-            ways: Some(Ways { lacs: Way::There, core: Way::There }),
+            reachability: Some(Reachability { lacs: RouteState::There, core: RouteState::There }),
             healthy_others: Some(Extent::Whole),
             ..ReadinessInputs::default()
         };
@@ -93,7 +93,7 @@ mod tests {
             (frozen.standing(), rank(&frozen)),
             (AnnouncementLevel::LastResort, ForwardingAbility::Full)
         );
-        assert_eq!(rank(&ReadinessInputs { is_lonely: true, ..healthy() }), ForwardingAbility::Full);
+        assert_eq!(rank(&ReadinessInputs { lacks_quorum: true, ..healthy() }), ForwardingAbility::Full);
         for facts in [
             ReadinessInputs { is_isolated: true, ..healthy() },
             ReadinessInputs { is_loading: true, ..healthy() },

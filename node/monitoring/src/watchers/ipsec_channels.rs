@@ -65,7 +65,7 @@ fn confirm_associations(
         // the same mark later.
         tunnel.shared.clear_channel(channel);
         if channels.newest(tunnel.peer).is_some() && shared.table.published().owns(id) {
-            shared.engine.order_tunnel(id, TunnelCommand::Probe);
+            shared.engine.command_tunnel(id, TunnelCommand::Probe);
         }
     }
 }

@@ -91,7 +91,7 @@ fn disconnect(
             false => withdrawn.next().is_some(),
         };
         if is_due {
-            shared.engine.order_session(ids, SessionCommand::EndOutageSession);
+            shared.engine.command_session(ids, SessionCommand::EndOutageSession);
         }
     }
 }

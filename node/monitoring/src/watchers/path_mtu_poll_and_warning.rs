@@ -38,7 +38,7 @@ fn poll_path_mtus(common: &RuntimeHandles, paths: &mut PathMtuLookup, logged: &m
         let Some(tunnel) = common.directory.tunnel(id) else {
             continue;
         };
-        let path = known.entry(PathMtuLookup::way(&tunnel));
+        let path = known.entry(PathMtuLookup::key(&tunnel));
         if let Some(mtu) = *path.or_insert_with(|| paths.mtu(&tunnel)) {
             tunnel.shared.set_path_mtu(mtu);
             log_small_mtu(&tunnel, mtu, common.config.load().ppp.mtu, logged);
@@ -58,7 +58,7 @@ pub fn max_packet_size(common: &RuntimeHandles, tunnel: TunnelId, row: &SessionR
     };
     let owner = common.table.published().owner(tunnel.group());
     let members = common.members.as_ref().filter(|_| !common.table.published().owns(tunnel));
-    let reported = members.and_then(|members| members.reports().way(owner, facts.peer.ip()));
+    let reported = members.and_then(|members| members.reports().path_mtu_of(owner, facts.peer.ip()));
     let encapsulation = holdfast_lns::rows::v3::encapsulation(&facts.peer, facts.peer_tunnel, row);
     let overhead = encapsulation.map_or(inner_mtu::overhead(&facts.peer), |known| {
         known.overhead(&facts.peer, row.sequencing_required)

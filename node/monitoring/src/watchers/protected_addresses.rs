@@ -115,10 +115,10 @@ async fn run(
         let config = common.config.load_full();
         let local_nets = host_and_router_networks(&config, &host, &routing.load());
         if let Some(members) = &common.members {
-            let order = host_addresses::encode(&local_nets.iter().copied().collect::<Vec<_>>());
-            if order != last_sent || number % POLLS_PER_RESEND == 0 {
-                members.peers().order_all(&order);
-                last_sent = order;
+            let message = host_addresses::encode(&local_nets.iter().copied().collect::<Vec<_>>());
+            if message != last_sent || number % POLLS_PER_RESEND == 0 {
+                members.peers().broadcast(&message);
+                last_sent = message;
             }
         }
         let wanted = ProtectedAddressSet::collect(&common, &config, local_nets, lacs);

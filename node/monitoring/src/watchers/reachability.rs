@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use holdfast_cluster::limits::{WAY_FAILED_LOOKS, WAY_LOOK_INTERVAL_MS};
-use holdfast_cluster::ways::{Found, Lookout, Sample, Way, Ways};
+use holdfast_cluster::limits::{ROUTE_FAILED_POLLS, ROUTE_POLL_INTERVAL_MS};
+use holdfast_cluster::reachability::{Found, Lookout, Reachability, RouteState, Sample};
 use holdfast_config::Config;
 use holdfast_io::anycast::bird_client::BgpNeighbours;
 use holdfast_runtime::table::RuntimeHandles;
@@ -38,7 +38,7 @@ const POLLS_PER_SAMPLE: u32 = 10;
 #[derive(Clone, Debug, Default)]
 pub struct RoutingStatus {
     /// The reachability of the LACs and the core. `None` before the first check.
-    pub ways: Option<Ways>,
+    pub reachability: Option<Reachability>,
     /// The state of BIRD. `None` if the node announces no routes.
     pub speaker: Option<BirdStatus>,
     /// The routers that are down.
@@ -75,7 +75,7 @@ pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, d
     let mut watch = ReachabilityTracker::new(&config, device, common.metrics.clone(), members.is_some());
     let mut kernel = RouteQuerier::new(&config, watch.tun, common.ipsec.clone());
     let mut sampler = LacSampler::default();
-    let mut ticks = tokio::time::interval(Duration::from_millis(WAY_LOOK_INTERVAL_MS));
+    let mut ticks = tokio::time::interval(Duration::from_millis(ROUTE_POLL_INTERVAL_MS));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for number in (0..=u32::MAX).cycle() {
         ticks.tick().await;
@@ -84,8 +84,11 @@ pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, d
         {
             // A witness (a member that only votes) without tunnels serves no LACs, so there is nothing to
             // check.
-            members.set_ways(Ways::UNSAID);
-            routing.store(Arc::new(RoutingStatus { ways: Some(Ways::UNSAID), ..RoutingStatus::default() }));
+            members.set_reachability(Reachability::UNSAID);
+            routing.store(Arc::new(RoutingStatus {
+                reachability: Some(Reachability::UNSAID),
+                ..RoutingStatus::default()
+            }));
             continue;
         }
         if sampler.is_due(number) {
@@ -93,7 +96,7 @@ pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, d
             // Skip LACs that dial another member's own address, because only that member can answer them.
             let is_common = |(_, dialled): &(IpAddr, IpAddr)| peers.iter().all(|(_, own)| own != dialled);
             let lacs = common.directory.established_lacs().filter(is_common);
-            sampler.renew(lacs, watch.lacs.way(), common.table.published().caught_up());
+            sampler.renew(lacs, watch.lacs.state(), common.table.published().caught_up());
         }
         let (querier, snapshot, silent) = query_routes(kernel, sampler.sample.clone()).await;
         kernel = querier.unwrap_or_else(|| RouteQuerier::new(&config, watch.tun, common.ipsec.clone()));
@@ -101,7 +104,7 @@ pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, d
         let mut reach = watch.handle_poll(&snapshot, others_have_core);
         reach.lacs = sampler.reported(reach.lacs);
         if let Some(members) = members {
-            members.set_ways(reach);
+            members.set_reachability(reach);
         }
         let before = routing.load_full();
         let next = before.updated(reach, &snapshot, silent);
@@ -126,16 +129,21 @@ impl LacSampler {
     }
 
     /// Chooses among the `lacs` of the session table, each with the address that it has dialled.
-    pub fn renew(&mut self, lacs: impl Iterator<Item = (IpAddr, IpAddr)>, found: Way, is_caught_up: bool) {
+    pub fn renew(
+        &mut self,
+        lacs: impl Iterator<Item = (IpAddr, IpAddr)>,
+        found: RouteState,
+        is_caught_up: bool,
+    ) {
         self.sample.renew(lacs, !found.is_sure());
         self.needs_no_route = self.sample.is_empty() && is_caught_up;
     }
 
     /// The reachability to report. If the up-to-date session table has no LACs, no route to them is needed,
     /// and "unknown" would rank this node below a member that still checks a former LAC.
-    pub fn reported(&self, found: Way) -> Way {
+    pub fn reported(&self, found: RouteState) -> RouteState {
         match found {
-            Way::Unknown if self.needs_no_route => Way::Unsaid,
+            RouteState::Unknown if self.needs_no_route => RouteState::Unsaid,
             found => found,
         }
     }
@@ -169,7 +177,12 @@ async fn query_routes(
 
 impl RoutingStatus {
     /// Returns the status after another poll. Values that the poll could not determine are kept.
-    fn updated(&self, reach: Ways, snapshot: &io::Result<RouteSnapshot>, silent: Option<io::Error>) -> Self {
+    fn updated(
+        &self,
+        reach: Reachability,
+        snapshot: &io::Result<RouteSnapshot>,
+        silent: Option<io::Error>,
+    ) -> Self {
         let reported = snapshot.as_ref().ok().and_then(|snapshot| snapshot.routers.clone());
         let speaker = match (reported, silent) {
             (Some(routers), _) => Some(BirdStatus::Routers(routers)),
@@ -180,7 +193,7 @@ impl RoutingStatus {
             (None, None) => self.speaker.clone(),
         };
         Self {
-            ways: Some(reach),
+            reachability: Some(reach),
             speaker,
             down: snapshot.as_ref().map_or_else(|_| self.down.clone(), |snapshot| snapshot.down()),
         }
@@ -216,7 +229,7 @@ impl ReachabilityTracker {
         }
     }
 
-    fn handle_poll(&mut self, snapshot: &io::Result<RouteSnapshot>, others_have_core: bool) -> Ways {
+    fn handle_poll(&mut self, snapshot: &io::Result<RouteSnapshot>, others_have_core: bool) -> Reachability {
         match snapshot {
             Ok(snapshot) => {
                 if self.lacs.is_unknown() {
@@ -225,24 +238,24 @@ impl ReachabilityTracker {
                 self.evaluate(snapshot, others_have_core);
             }
             Err(error) => {
-                self.metrics.count(Counter::WayLooksFailed);
+                self.metrics.count(Counter::RouteChecksFailed);
                 self.core.handle_failure();
                 if self.lacs.handle_failure() {
                     tracing::warn!(
                         target: LOG_TARGET,
-                        looks = WAY_FAILED_LOOKS,
+                        looks = ROUTE_FAILED_POLLS,
                         "route lookups in the kernel fail, so this node cannot detect the loss or return of \
                          its route to the LACs or to the core: {error}"
                     );
                 }
             }
         }
-        Ways {
-            lacs: self.lacs.way(),
+        Reachability {
+            lacs: self.lacs.state(),
             core: match self.device {
-                TunState::Missing => Way::Lost,
-                TunState::None => Way::Unsaid,
-                TunState::Open => self.core.way(),
+                TunState::Missing => RouteState::Lost,
+                TunState::None => RouteState::Unsaid,
+                TunState::Open => self.core.state(),
             },
         }
     }
@@ -251,13 +264,13 @@ impl ReachabilityTracker {
         let all_routers = snapshot.down().is_empty();
         let lacs = snapshot.lacs(&self.sides, self.tun);
         if let Some(lost) = self.lacs.handle_look(&lacs, all_routers) {
-            self.count_loss(lost, Counter::WaysLost);
+            self.count_loss(lost, Counter::RoutesLost);
             log_lacs(lost, self.is_member, lacs.keys().next().copied());
         }
         self.internet |= snapshot.shows_internet();
         let core = snapshot.core(&self.sides, self.tun, self.internet);
         if let Some(lost) = check_core(&mut self.core, core, others_have_core) {
-            self.count_loss(lost, Counter::CoreWaysLost);
+            self.count_loss(lost, Counter::CoreRoutesLost);
             log_core(lost, self.is_member);
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::liveness::Health;
-use holdfast_cluster::ways::{Extent, Ways};
+use holdfast_cluster::reachability::{Extent, Reachability};
 use holdfast_config::Config;
 use holdfast_control::engine::AdmissionState;
 use holdfast_io::ThreadProgressRegistry;
@@ -53,11 +53,11 @@ pub struct ReadinessInputs {
     /// other members may be loading too, and the LACs have few retransmissions left.
     pub is_loading: bool,
     /// The node cannot reach a quorum.
-    pub is_lonely: bool,
+    pub lacks_quorum: bool,
     /// The node is a witness (a member that only votes), and no longer owns any tunnels.
     pub is_witness: bool,
     /// The reachability of the LACs and the core. `None` before the first check.
-    pub ways: Option<Ways>,
+    pub reachability: Option<Reachability>,
     /// The best confirmed reachability among the other nodes. `None` if there is no other node.
     pub others: Option<Extent>,
     /// The health of the node's threads.
@@ -96,9 +96,9 @@ pub enum ServiceProblem {
     /// The node cannot reach a quorum.
     NoQuorum,
     /// The node has no route to the LACs.
-    NoWayToLacs,
+    NoRouteToLacs,
     /// The node has no route to the core.
-    NoWayToCore,
+    NoRouteToCore,
     /// The node's routes are not announced to the routers.
     NotAnnounced(NotAnnouncedReason),
     /// The node's threads stall repeatedly.
@@ -149,10 +149,10 @@ fn gather_inputs(common: &RuntimeHandles, gate: &AdmissionState, routing: &Routi
         is_loading: common.dataplane.fast().is_some_and(|fast| !fast.has_caught_up())
             && !check(&|members| members.is_any_stopping())
             && common.table.published().ride_through.recent_outage(common.now().elapsed_ms).is_none(),
-        is_lonely: check(&|members| members.is_lonely()),
+        lacks_quorum: check(&|members| members.lacks_quorum()),
         is_witness: check(&|members| members.is_witness(node))
             && common.table.published().own_groups().next().is_none(),
-        ways: routing.ways,
+        reachability: routing.reachability,
         others: members.and_then(|members| members.best_of_others(node)),
         health: Health::Well,
         healthy_others: members.and_then(|members| members.best_stand_in()),
@@ -191,7 +191,7 @@ fn not_announced_reason(config: &Config, routing: &RoutingStatus) -> Option<NotA
 impl ReadinessInputs {
     /// Decides whether the node's routes are announced normally, announced as a last resort, or withdrawn.
     pub fn standing(&self) -> AnnouncementLevel {
-        let Some(reach) = self.ways else {
+        let Some(reach) = self.reachability else {
             return AnnouncementLevel::Withdrawn;
         };
         match () {
@@ -201,7 +201,7 @@ impl ReadinessInputs {
             () if self.awaits_fast_path() => AnnouncementLevel::Withdrawn,
             () if self.frozen.is_some() => AnnouncementLevel::LastResort,
             // A witness does not check its routes, so it may be unable to forward.
-            () if self.is_lonely || self.is_witness => AnnouncementLevel::LastResort,
+            () if self.lacks_quorum || self.is_witness => AnnouncementLevel::LastResort,
             () if is_planted(Bug::AnnouncedRegardless) => AnnouncementLevel::Ready,
             () if self.others.is_some_and(|others| reach.now() < others) => AnnouncementLevel::LastResort,
             () if self.drops_sessions => AnnouncementLevel::LastResort,
@@ -248,15 +248,15 @@ impl ReadinessInputs {
         if self.ends || self.is_removed {
             return Vec::new();
         }
-        let reach = self.ways.unwrap_or_default();
+        let reach = self.reachability.unwrap_or_default();
         let all = [
             self.frozen.clone().map(ServiceProblem::Frozen),
             self.is_isolated.then_some(ServiceProblem::Isolated),
             (self.health == Health::Hung).then_some(ServiceProblem::Hung),
-            self.is_lonely.then_some(ServiceProblem::NoQuorum),
+            self.lacks_quorum.then_some(ServiceProblem::NoQuorum),
             (self.health == Health::Stalling).then_some(ServiceProblem::Stalling),
-            (!reach.lacs.is_sure()).then_some(ServiceProblem::NoWayToLacs),
-            (!reach.core.is_sure()).then_some(ServiceProblem::NoWayToCore),
+            (!reach.lacs.is_sure()).then_some(ServiceProblem::NoRouteToLacs),
+            (!reach.core.is_sure()).then_some(ServiceProblem::NoRouteToCore),
             self.why_not_announced().map(ServiceProblem::NotAnnounced),
         ];
         let unfit = self.unfit.iter().cloned().map(ServiceProblem::Unfit);
@@ -275,8 +275,8 @@ impl ServiceProblem {
         let code = match self {
             Self::Isolated => ConditionCode::Isolated,
             Self::NoQuorum => ConditionCode::NoQuorum,
-            Self::NoWayToLacs => ConditionCode::NoRouteToLacs,
-            Self::NoWayToCore => ConditionCode::NoRouteToCore,
+            Self::NoRouteToLacs => ConditionCode::NoRouteToLacs,
+            Self::NoRouteToCore => ConditionCode::NoRouteToCore,
             Self::NotAnnounced(_) => ConditionCode::NotAnnounced,
             Self::Stalling => ConditionCode::Stalling,
             Self::Hung => ConditionCode::Hung,
@@ -299,11 +299,11 @@ impl ServiceProblem {
                                continue but new calls fail. Check that TCP and UDP pass between the members \
                                on the [cluster] listen port"
                 .into(),
-            Self::NoWayToLacs => "this node has no route to the LACs, so its tunnels and new calls go to \
+            Self::NoRouteToLacs => "this node has no route to the LACs, so its tunnels and new calls go to \
                                   nodes that have one; check its routes (ip route get LAC from ADDRESS) and \
                                   its BGP sessions (birdc show protocols)"
                 .into(),
-            Self::NoWayToCore => {
+            Self::NoRouteToCore => {
                 "this node has no route to the core, so subscriber packets that arrive here are dropped; \
                  check its routes (ip route), its BGP sessions (birdc show protocols), that \
                  net.ipv4.ip_forward is 1 and that its interface is up"
@@ -391,7 +391,7 @@ impl ProblemLogSchedule {
 #[cfg(test)]
 mod tests {
 
-    use holdfast_cluster::ways::Way;
+    use holdfast_cluster::reachability::RouteState;
     use holdfast_config::test_config;
     use holdfast_io::anycast::bird_client::{BgpNeighbourState, BgpNeighbours};
 
@@ -399,7 +399,7 @@ mod tests {
 
     fn healthy() -> ReadinessInputs {
         ReadinessInputs {
-            ways: Some(Ways { lacs: Way::There, core: Way::There }),
+            reachability: Some(Reachability { lacs: RouteState::There, core: RouteState::There }),
             others: Some(Extent::Whole),
             ..ReadinessInputs::default()
         }
@@ -432,8 +432,8 @@ mod tests {
         let cases = [
             ReadinessInputs { ends: true, ..healthy() },
             ReadinessInputs { is_removed: true, ..healthy() },
-            ReadinessInputs { is_isolated: true, is_lonely: true, ..healthy() },
-            ReadinessInputs { ways: None, ..healthy() },
+            ReadinessInputs { is_isolated: true, lacks_quorum: true, ..healthy() },
+            ReadinessInputs { reachability: None, ..healthy() },
         ];
         for facts in cases {
             assert_eq!(facts.standing(), AnnouncementLevel::Withdrawn, "{facts:?}");
@@ -455,30 +455,30 @@ mod tests {
 
     #[test]
     fn node_without_quorum_or_with_worse_routes_is_last_resort() {
-        let isolated = ReadinessInputs { is_lonely: true, ..healthy() };
+        let isolated = ReadinessInputs { lacks_quorum: true, ..healthy() };
         assert_eq!(isolated.standing(), AnnouncementLevel::LastResort);
         let of = |lacs, core, others| ReadinessInputs {
-            ways: Some(Ways { lacs, core }),
+            reachability: Some(Reachability { lacs, core }),
             others,
             ..ReadinessInputs::default()
         };
         let (whole, part) = (Some(Extent::Whole), Some(Extent::Part));
         let cases = [
-            (of(Way::Lost, Way::There, whole), AnnouncementLevel::LastResort),
-            (of(Way::There, Way::InDoubt, whole), AnnouncementLevel::LastResort),
-            (of(Way::Lost, Way::Lost, part), AnnouncementLevel::LastResort),
+            (of(RouteState::Lost, RouteState::There, whole), AnnouncementLevel::LastResort),
+            (of(RouteState::There, RouteState::InDoubt, whole), AnnouncementLevel::LastResort),
+            (of(RouteState::Lost, RouteState::Lost, part), AnnouncementLevel::LastResort),
             // This node's route to the core has just returned, and no other node has confirmed routes to both
             // sides.
-            (of(Way::There, Way::Returning, part), AnnouncementLevel::Ready),
+            (of(RouteState::There, RouteState::Returning, part), AnnouncementLevel::Ready),
             // All nodes have lost the core router.
-            (of(Way::There, Way::Lost, part), AnnouncementLevel::Ready),
-            (of(Way::Lost, Way::Lost, None), AnnouncementLevel::Ready),
+            (of(RouteState::There, RouteState::Lost, part), AnnouncementLevel::Ready),
+            (of(RouteState::Lost, RouteState::Lost, None), AnnouncementLevel::Ready),
         ];
         for (facts, expected) in cases {
             assert_eq!(facts.standing(), expected, "{facts:?}");
         }
-        let half = of(Way::There, Way::Returning, whole);
-        assert_eq!(half.hindrances(), [ServiceProblem::NoWayToCore]);
+        let half = of(RouteState::There, RouteState::Returning, whole);
+        assert_eq!(half.hindrances(), [ServiceProblem::NoRouteToCore]);
     }
 
     #[test]
@@ -519,7 +519,7 @@ mod tests {
     fn persistent_problems_are_logged_and_repeated() {
         let mut reporter = ProblemLogSchedule::default();
         let silent = ServiceProblem::NotAnnounced(NotAnnouncedReason::Unheard);
-        let both = || vec![ServiceProblem::NoWayToCore, silent.clone()];
+        let both = || vec![ServiceProblem::NoRouteToCore, silent.clone()];
         let reported: Vec<(u32, usize)> = (1..=2 * REMINDER_POLLS)
             .map(|poll| (poll, reporter.handle_poll(both()).len()))
             .filter(|(_, count)| *count > 0)

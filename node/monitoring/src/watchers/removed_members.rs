@@ -36,7 +36,8 @@ pub async fn run(common: RuntimeHandles) {
         }
         was_removed = removed;
         // Without contact to a leader, this node's member list may be out of date.
-        if !removed && !members.is_lonely() && common.table.published().status().leader_id != NodeId::NONE {
+        if !removed && !members.lacks_quorum() && common.table.published().status().leader_id != NodeId::NONE
+        {
             notify_non_members(members);
         }
     }
@@ -47,7 +48,7 @@ fn notify_non_members(members: &Members) {
     for node in members.peers().connected() {
         if !group.voters.is_empty() && !group.contains(node) {
             // Ignore the error, because the message is repeated every second.
-            let _ = members.peers().send(node, Frame::Order(LeaderMessage::NoMember.encode()));
+            let _ = members.peers().send(node, Frame::Message(LeaderMessage::NoMember.encode()));
         }
     }
 }

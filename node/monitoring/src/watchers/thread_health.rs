@@ -115,7 +115,7 @@ impl HealthCheckState {
         let is_indispensable = common
             .members
             .as_ref()
-            .is_some_and(|members| members.is_indispensable() || (is_busy && !members.is_lonely()));
+            .is_some_and(|members| members.is_indispensable() || (is_busy && !members.lacks_quorum()));
         pulses.set_condition(HealthAssessment { health, is_indispensable });
         ride_through_status::check(&mut self.ride_through, common, health);
         let warning = missing_watch_warning(pulses);

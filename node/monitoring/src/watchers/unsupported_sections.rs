@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use holdfast_cluster::limits::{
-    IPSEC_FROM, MULTI_LINE_FROM, ONWARD_FROM, ORDERS_FROM, OUTGOING_CALLS_FROM, SITES_FROM,
+    COA_REQUESTS_FROM, IPSEC_FROM, MULTI_LINE_FROM, OUTGOING_CALLS_FROM, SITES_FROM, SWITCHING_FROM,
 };
 use holdfast_config::Config;
 use holdfast_runtime::table::RuntimeHandles;
@@ -66,11 +66,11 @@ fn unsupported_sections(config: &Config, version: u32) -> (Vec<&'static str>, u3
     let ipv6 =
         |pool: &holdfast_config::PoolConfig| !pool.ipv6.link.is_empty() || !pool.ipv6.delegated.is_empty();
     let sections = [
-        ("[[radius]]", ORDERS_FROM, !config.radius.is_empty()),
-        ("[[policy]]", ORDERS_FROM, !config.policies.is_empty()),
-        ("[[filter]]", ORDERS_FROM, !config.filters.is_empty()),
-        ("IPv6 in [[pool]]", ORDERS_FROM, config.pools.iter().any(ipv6)),
-        ("[[forward]]", ONWARD_FROM, !config.forwards.is_empty()),
+        ("[[radius]]", COA_REQUESTS_FROM, !config.radius.is_empty()),
+        ("[[policy]]", COA_REQUESTS_FROM, !config.policies.is_empty()),
+        ("[[filter]]", COA_REQUESTS_FROM, !config.filters.is_empty()),
+        ("IPv6 in [[pool]]", COA_REQUESTS_FROM, config.pools.iter().any(ipv6)),
+        ("[[forward]]", SWITCHING_FROM, !config.forwards.is_empty()),
         ("ipsec", IPSEC_FROM, config.uses_routed_ipsec() || config.uses_transport_ipsec()),
         ("[[pseudowire]]", holdfast_cluster::limits::L2TPV3_FROM, !config.pseudowires.is_empty()),
         ("[[aggregate]]", LINE_RATES_FROM, !config.aggregates.is_empty()),

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use holdfast_cluster::reachability::Extent;
 use holdfast_cluster::replica::{self, MemberChange, MembersError};
-use holdfast_cluster::ways::Extent;
 use holdfast_cluster::{NodeId, Replica};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
@@ -66,7 +66,7 @@ pub async fn add(
         sleep(POLL_INTERVAL).await;
     }
     let until = until.min(Instant::now() + REACHABILITY_TIMEOUT);
-    while members.ways(node).surely() != Extent::Whole && Instant::now() < until {
+    while members.reachability(node).surely() != Extent::Whole && Instant::now() < until {
         sleep(POLL_INTERVAL).await;
     }
     Ok(())

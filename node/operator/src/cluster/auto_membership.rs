@@ -38,12 +38,12 @@ pub(crate) async fn reconcile_membership(shared: Arc<NodeHandles>) {
         let Some(step) = membership_view(&shared, members).next_step() else {
             continue;
         };
-        let order = match step {
+        let operation = match step {
             NextMembershipChange::Add(node) => ClusterOperation::Add { node },
             NextMembershipChange::Remove(node) => ClusterOperation::Remove { node },
         };
-        let step = leader_commands::describe_command(order);
-        match leader_commands::execute_on_leader(&shared, members, order).await {
+        let step = leader_commands::describe_command(operation);
+        match leader_commands::execute_on_leader(&shared, members, operation).await {
             Ok(_) => {
                 last_message.clear();
                 tracing::info!(target: LOG_TARGET, step, "changed the cluster membership to match the configuration");

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use holdfast_cluster::commands::Move;
 use holdfast_cluster::liveness::Health;
-use holdfast_cluster::table::Shares;
-use holdfast_cluster::{NodeId, Verdict};
+use holdfast_cluster::table::GroupAssignment;
+use holdfast_cluster::{ApplyResult, NodeId};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_io::clock;
@@ -39,7 +39,7 @@ const ROUND_PAUSE: Duration = Duration::from_secs(3);
 pub(crate) async fn execute(
     shared: &NodeHandles,
     process: &ProcessState,
-    order: ClusterOperation,
+    operation: ClusterOperation,
 ) -> Result<ClusterStatus, ApiError> {
     let Some(members) = &shared.members else {
         return Err(ApiError::new(
@@ -47,11 +47,11 @@ pub(crate) async fn execute(
             "this is a standalone node: its configuration has no [cluster] section",
         ));
     };
-    if !matches!(order, ClusterOperation::Show | ClusterOperation::TakeTurn { .. }) {
+    if !matches!(operation, ClusterOperation::Show | ClusterOperation::TakeTurn { .. }) {
         frozen_queries::refuse_if_frozen(shared)?;
     }
     let mut warnings = Vec::new();
-    let groups_moved = match order {
+    let groups_moved = match operation {
         ClusterOperation::Show => 0,
         ClusterOperation::Promote { force } => {
             let (config, table) = (&shared.config.load_full(), &shared.table);
@@ -73,16 +73,16 @@ pub(crate) async fn execute(
         }
         ClusterOperation::Rebalance => rebalance(shared, members, &mut warnings).await?,
         ClusterOperation::Drain { .. } | ClusterOperation::Undrain { .. } => {
-            move_groups(shared, members, order).await?
+            move_groups(shared, members, operation).await?
         }
         ClusterOperation::Add { .. } | ClusterOperation::Remove { .. } => {
-            leader_commands::execute_on_leader(shared, members, order).await?
+            leader_commands::execute_on_leader(shared, members, operation).await?
         }
     };
     let mut status = status::show(shared, members, process).await?;
     status.groups_moved = groups_moved;
     warnings.extend(
-        handover::drain_undone_warning(&status, order).map(|text| ConditionCode::DrainUndone.with(&text)),
+        handover::drain_undone_warning(&status, operation).map(|text| ConditionCode::DrainUndone.with(&text)),
     );
     for warning in warnings {
         status.warnings.push(warning.text.clone());
@@ -152,14 +152,14 @@ pub(crate) async fn revoke(
 pub(crate) async fn move_groups(
     shared: &NodeHandles,
     members: &Members,
-    order: ClusterOperation,
+    operation: ClusterOperation,
 ) -> Result<u32, ApiError> {
-    let moves = plan(shared, members, order)?;
-    let drained = match order {
+    let moves = plan(shared, members, operation)?;
+    let drained = match operation {
         ClusterOperation::Drain { node } => Some(node),
         _ => None,
     };
-    let must_have = match order {
+    let must_have = match operation {
         ClusterOperation::Undrain { node } => Some(node),
         _ => None,
     };
@@ -187,9 +187,9 @@ pub(crate) async fn move_first_share(shared: &NodeHandles, members: &Members) ->
 fn plan(
     shared: &NodeHandles,
     members: &Members,
-    order: ClusterOperation,
+    operation: ClusterOperation,
 ) -> Result<BTreeMap<NodeId, Vec<u32>>, ApiError> {
-    let (from, to): (Option<NodeId>, Option<NodeId>) = match order {
+    let (from, to): (Option<NodeId>, Option<NodeId>) = match operation {
         ClusterOperation::Drain { node } | ClusterOperation::Remove { node } => {
             (Some(require_member(shared, members, node)?), None)
         }
@@ -235,7 +235,7 @@ fn eligible_owners(
         return Err(ApiError::new(ErrorCode::Unavailable, missing.text(format_args!("node {to}"))));
     }
     if let Some(to) = to.filter(|to| !owners.contains(to)) {
-        let text = match (members.ways(to).lacs.is_sure(), members.ways(to).core.is_sure()) {
+        let text = match (members.reachability(to).lacs.is_sure(), members.reachability(to).core.is_sure()) {
             (false, _) => "the LACs",
             (true, _) => "the core",
         };
@@ -253,9 +253,12 @@ fn eligible_owners(
 }
 
 /// Returns this node's view of the groups and their owners.
-pub(crate) fn shares(shared: &NodeHandles) -> Shares {
+pub(crate) fn shares(shared: &NodeHandles) -> GroupAssignment {
     let tied = shared.directory.ipsec_tunnels(Mode::Transport).into_iter();
-    Shares::new(|group| shared.table.published().owner(group), tied.map(|(tunnel, _)| tunnel.group()))
+    GroupAssignment::new(
+        |group| shared.table.published().owner(group),
+        tied.map(|(tunnel, _)| tunnel.group()),
+    )
 }
 
 fn require_member(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<NodeId, ApiError> {
@@ -268,11 +271,13 @@ fn require_member(shared: &NodeHandles, members: &Members, node: NodeId) -> Resu
 
 /// Proposes a move to the table, and waits for the result.
 pub(crate) async fn propose(shared: &NodeHandles, command: Move) -> Result<(), ApiError> {
-    let (waiter, verdict) = oneshot::channel();
+    let (waiter, result) = oneshot::channel();
     shared.table.propose(ProposalReplyTarget::Waiter(waiter), command);
-    match timeout(MOVE_TIMEOUT, verdict).await {
-        Ok(Ok(Verdict::Accepted { .. })) => Ok(()),
-        Ok(Ok(Verdict::Refused(refusal))) => Err(ApiError::new(ErrorCode::Unavailable, refusal.to_string())),
+    match timeout(MOVE_TIMEOUT, result).await {
+        Ok(Ok(ApplyResult::Accepted { .. })) => Ok(()),
+        Ok(Ok(ApplyResult::Refused(refusal))) => {
+            Err(ApiError::new(ErrorCode::Unavailable, refusal.to_string()))
+        }
         Ok(Err(_)) | Err(_) => Err(ApiError::new(
             ErrorCode::Unavailable,
             "the change was not committed in time, but may still take effect: the cluster has no quorum, or the \

@@ -18,7 +18,7 @@ use holdfast_cluster::limits::{
     RIDE_THROUGH_FROM, ROUTE_TAGS_FROM, UNVERIFIED_FROM, VRFS_FROM,
 };
 use holdfast_cluster::replica::{Replica, VersionCeiling};
-use holdfast_cluster::{NodeId, Verdict};
+use holdfast_cluster::{ApplyResult, NodeId};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
@@ -243,7 +243,7 @@ async fn own_obstacle(shared: &NodeHandles) -> Option<FinalizationBlocker> {
     }
     if !is_working
         || published.status().leader_id == NodeId::NONE
-        || members.is_some_and(|members| members.is_lonely())
+        || members.is_some_and(|members| members.lacks_quorum())
     {
         return Some(FinalizationBlocker::NotInSync(published.me()));
     }
@@ -255,9 +255,9 @@ async fn own_obstacle(shared: &NodeHandles) -> Option<FinalizationBlocker> {
 }
 
 async fn raise_table_version(backend: &NodeBackend, cause: &str) -> Result<(), ApiError> {
-    let (version, (waiter, verdict)) = (COMMAND_VERSION, oneshot::channel());
+    let (version, (waiter, result)) = (COMMAND_VERSION, oneshot::channel());
     backend.shared.table.propose(ProposalReplyTarget::Waiter(waiter), Raise { version });
-    let Ok(Ok(Verdict::Accepted { .. })) = timeout(COMMIT_TIMEOUT, verdict).await else {
+    let Ok(Ok(ApplyResult::Accepted { .. })) = timeout(COMMIT_TIMEOUT, result).await else {
         let text = "the finalization was not confirmed in time, but may still take effect; do not roll back until \
                     \"holdfast status\" on the leader shows the outcome";
         return Err(ApiError::new(ErrorCode::Unavailable, text));

@@ -103,9 +103,9 @@ pub(crate) async fn transfer_groups(
     let count = left.len() as u32;
     let mut at_once = Vec::new();
     for ((from, to), groups) in remote {
-        let order = HandoverRequest { groups: groups.clone(), to, lead: false };
-        let order = Frame::Order(HandoverMessage::HandOver(order).encode());
-        if !members.is_alive(from) || !members.peers().send(from, order) {
+        let request = HandoverRequest { groups: groups.clone(), to, lead: false };
+        let frame = Frame::Message(HandoverMessage::HandOver(request).encode());
+        if !members.is_alive(from) || !members.peers().send(from, frame) {
             at_once.extend(groups.into_iter().map(|group| (group, from, to)));
         }
     }
@@ -137,8 +137,8 @@ pub(crate) async fn transfer_groups(
 }
 
 /// Returns a warning if a drained node owns groups again, because of another command or a failover.
-pub(crate) fn drain_undone_warning(status: &ClusterStatus, order: ClusterOperation) -> Option<String> {
-    let ClusterOperation::Drain { node } = order else {
+pub(crate) fn drain_undone_warning(status: &ClusterStatus, operation: ClusterOperation) -> Option<String> {
+    let ClusterOperation::Drain { node } = operation else {
         return None;
     };
     let groups = status.nodes.iter().find(|row| row.id == node)?.groups;
@@ -182,8 +182,8 @@ async fn transfer_leadership_from(shared: &NodeHandles, members: &Members, drain
     if drained == shared.table.published().me() {
         return transfer_own_leadership(shared).await;
     }
-    let order = HandoverRequest { lead: true, ..HandoverRequest::default() };
-    members.peers().send(drained, Frame::Order(HandoverMessage::HandOver(order).encode()));
+    let request = HandoverRequest { lead: true, ..HandoverRequest::default() };
+    members.peers().send(drained, Frame::Message(HandoverMessage::HandOver(request).encode()));
     let until = Instant::now() + LEADERSHIP_TRANSFER_TIMEOUT;
     while leads() && Instant::now() < until {
         sleep(POLL_INTERVAL).await;

@@ -38,16 +38,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) async fn execute_on_leader(
     shared: &NodeHandles,
     members: &Members,
-    order: ClusterOperation,
+    operation: ClusterOperation,
 ) -> Result<u32, ApiError> {
     let until = Instant::now() + COMMAND_TIMEOUT;
     let mut moved = 0;
     for _ in 0..LEADERS_MAX {
         let leader = wait_for_leader(shared).await?;
         let outcome = if leader == shared.config.load().node.id {
-            execute(shared, members, order, until).await?
+            execute(shared, members, operation, until).await?
         } else {
-            forward_to_leader(members, leader, order, until).await?
+            forward_to_leader(members, leader, operation, until).await?
         };
         match outcome {
             LeaderCommandOutcome::Done { groups_moved } => return Ok(moved + groups_moved),
@@ -78,7 +78,7 @@ async fn serve_inbox(
     let sort = async {
         while let Some(waiting) = inbox.recv().await {
             // A request for the restart lock must not queue behind the addition of a member, which is slow.
-            match waiting.asked.order {
+            match waiting.asked.operation {
                 ClusterOperation::TakeTurn { .. } => reply(shared, members, waiting).await,
                 _ => _ = later.send(waiting).await,
             }
@@ -86,8 +86,8 @@ async fn serve_inbox(
     };
     let work = async {
         while let Some(waiting) = requests.recv().await {
-            let (node, order) = (waiting.from.get(), describe_command(waiting.asked.order));
-            tracing::info!(target: LOG_TARGET, node, order, "received a cluster command from another node");
+            let (node, operation) = (waiting.from.get(), describe_command(waiting.asked.operation));
+            tracing::info!(target: LOG_TARGET, node, operation, "received a cluster command from another node");
             reply(shared, members, waiting).await;
         }
     };
@@ -96,12 +96,12 @@ async fn serve_inbox(
 
 async fn reply(shared: &NodeHandles, members: &Members, waiting: QueuedRequest) {
     let QueuedRequest { from, asked, until } = waiting;
-    let LeaderRequest { token, order, .. } = asked;
-    let answer = execute_forwarded(shared, members, order, Instant::from_std(until)).await;
+    let LeaderRequest { token, operation, .. } = asked;
+    let answer = execute_forwarded(shared, members, operation, Instant::from_std(until)).await;
     // If the connection is lost, the sender reports that the outcome is unknown.
     let _ = members
         .peers()
-        .send(from, Frame::Order(LeaderMessage::Answered(LeaderReply { token, answer }).encode()));
+        .send(from, Frame::Message(LeaderMessage::Answered(LeaderReply { token, answer }).encode()));
 }
 
 /// Executes a forwarded command, unless its deadline has passed. By then, the operator has seen a timeout and
@@ -109,11 +109,11 @@ async fn reply(shared: &NodeHandles, members: &Members, waiting: QueuedRequest) 
 async fn execute_forwarded(
     shared: &NodeHandles,
     members: &Members,
-    order: ClusterOperation,
+    operation: ClusterOperation,
     until: Instant,
 ) -> Result<LeaderCommandOutcome, ApiError> {
     let is_for_leader = matches!(
-        order,
+        operation,
         ClusterOperation::Add { .. } | ClusterOperation::Remove { .. } | ClusterOperation::TakeTurn { .. }
     );
     if !is_for_leader {
@@ -127,14 +127,14 @@ async fn execute_forwarded(
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
     check_deadline(&shared.metrics, until)?;
-    execute(shared, members, order, until).await
+    execute(shared, members, operation, until).await
 }
 
 fn check_deadline(metrics: &Metrics, until: Instant) -> Result<(), ApiError> {
     if Instant::now() < until {
         return Ok(());
     }
-    metrics.count(Counter::OrdersLate);
+    metrics.count(Counter::CommandsLate);
     let text =
         "nothing was done: the command timed out before the leader could start it; run the command again";
     tracing::warn!(target: LOG_TARGET, "dropped a cluster command from another node: {text}");
@@ -144,10 +144,10 @@ fn check_deadline(metrics: &Metrics, until: Instant) -> Result<(), ApiError> {
 async fn execute(
     shared: &NodeHandles,
     members: &Members,
-    order: ClusterOperation,
+    operation: ClusterOperation,
     until: Instant,
 ) -> Result<LeaderCommandOutcome, ApiError> {
-    match order {
+    match operation {
         ClusterOperation::Add { node } => {
             add_and_remove::add(shared, members, node, until).await?;
             Ok(LeaderCommandOutcome::Done { groups_moved: 0 })
@@ -181,14 +181,14 @@ pub(crate) async fn wait_for_leader(shared: &NodeHandles) -> Result<NodeId, ApiE
 pub(crate) async fn forward_to_leader(
     members: &Members,
     leader: NodeId,
-    order: ClusterOperation,
+    operation: ClusterOperation,
     until: Instant,
 ) -> Result<LeaderCommandOutcome, ApiError> {
     let (token, answer) = members.leader_orders().expect();
     let remaining = until.saturating_duration_since(Instant::now()).as_millis();
-    let request = LeaderRequest { token, order, remaining_ms: u64::try_from(remaining).ok() };
+    let request = LeaderRequest { token, operation, remaining_ms: u64::try_from(remaining).ok() };
     let question = LeaderMessage::Ask(request).encode();
-    if !members.peers().send(leader, Frame::Order(question)) {
+    if !members.peers().send(leader, Frame::Message(question)) {
         let text = format!(
             "nothing was done: the leader, node {leader}, is unreachable from this node; run the command on \
              another node"
@@ -208,8 +208,8 @@ pub(crate) async fn forward_to_leader(
 }
 
 /// Describes a command for the log.
-pub(crate) fn describe_command(order: ClusterOperation) -> String {
-    match order {
+pub(crate) fn describe_command(operation: ClusterOperation) -> String {
+    match operation {
         ClusterOperation::Show => "show the status".to_owned(),
         ClusterOperation::Promote { .. } => "promote this node".to_owned(),
         ClusterOperation::Rebalance => "rebalance".to_owned(),
@@ -230,9 +230,9 @@ mod tests {
         let metrics = Metrics::default();
         let now = Instant::now();
         assert!(check_deadline(&metrics, now + COMMAND_TIMEOUT).is_ok());
-        assert_eq!(metrics.get(Counter::OrdersLate), 0);
+        assert_eq!(metrics.get(Counter::CommandsLate), 0);
         let error = check_deadline(&metrics, now).expect_err("too late");
         assert!(error.message.contains("nothing was done"), "{error:?}");
-        assert_eq!(metrics.get(Counter::OrdersLate), 1);
+        assert_eq!(metrics.get(Counter::CommandsLate), 1);
     }
 }

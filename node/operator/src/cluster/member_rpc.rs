@@ -113,7 +113,7 @@ impl MemberRpc {
             if let Some(members) = &shared.members {
                 own.retain(|cond| cond.node != 0);
                 own.truncate(REPORTED_MAX);
-                members.peers().order_all(&message(KIND_PROBLEMS, 0, json!(own).to_string().as_bytes()));
+                members.peers().broadcast(&message(KIND_PROBLEMS, 0, json!(own).to_string().as_bytes()));
             }
             sleep(REPORT_INTERVAL).await;
         }
@@ -199,9 +199,9 @@ impl MemberRpc {
             .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("node {node} is not a member")))?;
         let number = rand::random();
         let mut pieces = self.open.expect(number, QUEUED_CHUNKS_MAX);
-        let order = message(KIND_REQUEST, number, &encode_request(question, options));
+        let request = message(KIND_REQUEST, number, &encode_request(question, options));
         let answer = async {
-            members.peers().send(node, Frame::Order(order)).then_some(())?;
+            members.peers().send(node, Frame::Message(request)).then_some(())?;
             let mut bytes = Vec::new();
             loop {
                 let (is_last, piece) = pieces.recv().await?;
@@ -244,7 +244,7 @@ impl MemberRpc {
             let mut pieces = answer.as_bytes().chunks(CHUNK_BYTES).peekable();
             while let Some((piece, members)) = pieces.next().zip(backend.shared.members.as_ref()) {
                 let kind = if pieces.peek().is_some() { KIND_REPLY_CHUNK } else { KIND_REPLY_END };
-                members.peers().send(from, Frame::Order(message(kind, number, piece)));
+                members.peers().send(from, Frame::Message(message(kind, number, piece)));
             }
             drop(permit);
         });
@@ -268,7 +268,7 @@ impl TopicHandler for MemberRpc {
             }
             _ => return None,
         };
-        self.backend.shared.metrics.add(Counter::OrdersDropped, u64::from(!has_room));
+        self.backend.shared.metrics.add(Counter::CommandsDropped, u64::from(!has_room));
         Some(())
     }
 }

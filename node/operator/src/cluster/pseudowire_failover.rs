@@ -59,7 +59,9 @@ pub(crate) async fn report(shared: Arc<NodeHandles>) {
             }
         }
         if let Some(members) = members.filter(|_| is_full || !hosts.is_empty()) {
-            trunk_reports::encode(&view.own, hosts).iter().for_each(|order| members.peers().order_all(order));
+            trunk_reports::encode(&view.own, hosts)
+                .iter()
+                .for_each(|message| members.peers().broadcast(message));
         }
         if is_full {
             (reported, repeat_at) = (state, now + FULL_REPORT_INTERVAL);

@@ -43,12 +43,17 @@ pub(crate) async fn acquire_lock(shared: &NodeHandles, members: &Members) -> Res
             return Err(not_yet(text.into()));
         }
     };
-    let order = ClusterOperation::TakeTurn { node: me };
+    let operation = ClusterOperation::TakeTurn { node: me };
     let decision = match leader == me {
         true => None,
         false => Some(
-            leader_commands::forward_to_leader(members, leader, order, Instant::now() + LEADER_REPLY_TIMEOUT)
-                .await,
+            leader_commands::forward_to_leader(
+                members,
+                leader,
+                operation,
+                Instant::now() + LEADER_REPLY_TIMEOUT,
+            )
+            .await,
         ),
     };
     match decision {
@@ -72,8 +77,8 @@ pub(crate) async fn acquire_lock_from_leader(
     if leader == node {
         return grant_lock(shared, members, node);
     }
-    let order = ClusterOperation::TakeTurn { node };
-    leader_commands::forward_to_leader(members, leader, order, Instant::now() + LEADER_REPLY_TIMEOUT)
+    let operation = ClusterOperation::TakeTurn { node };
+    leader_commands::forward_to_leader(members, leader, operation, Instant::now() + LEADER_REPLY_TIMEOUT)
         .await
         .map(drop)
 }

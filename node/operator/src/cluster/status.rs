@@ -67,7 +67,7 @@ pub(crate) async fn show(
         node.applied = applied.get(&node.id).copied();
         node.behind = node.applied.map(|applied| furthest.saturating_sub(applied));
         node.membership = membership_name(&group, node.id).into();
-        let reach = members.ways(node.id);
+        let reach = members.reachability(node.id);
         node.no_way_to_lacs = !reach.lacs.is_sure();
         node.no_way_to_core = !reach.core.is_sure();
     }

@@ -121,10 +121,10 @@ struct QueuedReply {
 }
 
 async fn execute_forwarded_requests(shared: Arc<NodeHandles>) {
-    let inbox = shared.members.as_ref().and_then(|members| members.remote_orders().inbox());
+    let inbox = shared.members.as_ref().and_then(|members| members.remote_commands().inbox());
     let Some(mut inbox) = inbox else { return };
-    while let Some(order) = inbox.recv().await {
-        TASK.catch(|| session_commands::execute(&shared.engine, &order));
+    while let Some(command) = inbox.recv().await {
+        TASK.catch(|| session_commands::execute(&shared.engine, &command));
     }
 }
 

@@ -90,12 +90,14 @@ fn send_to_owner(shared: &NodeHandles, tunnel: TunnelId, session: Option<Session
     let published = shared.table.published();
     if let Some(members) = shared.members.as_ref().filter(|_| !published.owns(tunnel)) {
         // If the owner is unreachable, the caller retries shortly.
-        let order = Frame::Order(relay_codec::encode_disconnect(tunnel, session));
-        let _ = members.peers().send(published.owner(tunnel.group()), order);
+        let frame = Frame::Message(relay_codec::encode_disconnect(tunnel, session));
+        let _ = members.peers().send(published.owner(tunnel.group()), frame);
         return;
     }
     shared.engine.shard_of(tunnel).send(match session {
-        None => ShardInput::Tunnel { tunnel, order: TunnelCommand::administrative_end() },
-        Some(session) => ShardInput::Session { tunnel, session, order: SessionCommand::administrative_end() },
+        None => ShardInput::Tunnel { tunnel, command: TunnelCommand::administrative_end() },
+        Some(session) => {
+            ShardInput::Session { tunnel, session, command: SessionCommand::administrative_end() }
+        }
     });
 }

@@ -31,7 +31,7 @@ pub fn check(common: &RuntimeHandles) -> Result<(), ApiError> {
     // The decision to ride through comes a few seconds after the loss of the quorum.
     let is_about_to = decision.is_enabled
         && decision.mode == RideThroughMode::Normal
-        && members.is_lonely()
+        && members.lacks_quorum()
         && !members.is_isolated();
     if !serves || !(is_about_to || ride_through_status::remaining(common).is_some()) {
         return Ok(());

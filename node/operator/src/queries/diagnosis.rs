@@ -53,7 +53,7 @@ pub(crate) async fn query_all_nodes(
         let number = rand::random();
         let answers = members.inquiries().expect(number);
         all.missing.extend(members.peers().connected());
-        members.peers().order_all(&question.encode_as(number));
+        members.peers().broadcast(&question.encode_as(number));
         answers
     });
     all.observations = local_diagnosis::answer(shared, question).await.sessions;

@@ -32,7 +32,7 @@ pub(crate) fn build_status(
     let shards = dataplane.totals();
     let slow: u64 = shards.iter().map(|shard| shard.uplink + shard.downlink).sum();
     let percent = percent(counted.up + counted.down, slow);
-    let on = !status.cards.is_empty();
+    let on = !status.nics.is_empty();
     let noun = if sessions == 1 { "session" } else { "sessions" };
     let mut share = format!("{percent}% of packets, {sessions} {noun}{}", reasons(&counted));
     if let Some(frames @ 1..) = fast.failed_redirects() {
@@ -50,7 +50,7 @@ pub(crate) fn build_status(
             ForwardingAfterExit::GoesOn(time) => time.as_secs(),
             ForwardingAfterExit::Idle | ForwardingAfterExit::Ends(_) => 0,
         },
-        interfaces: status.cards,
+        interfaces: status.nics,
         on,
         text,
         sessions,

@@ -73,7 +73,7 @@ async fn answer_queries(shared: &Arc<NodeHandles>, inbox: &mut Receiver<Received
         answering.spawn(async move {
             let answer = answer(&shared, &question).await.encode_as(number);
             if let Some(members) = &shared.members {
-                members.peers().send(from, Frame::Order(answer));
+                members.peers().send(from, Frame::Message(answer));
             }
         });
     }
@@ -125,7 +125,7 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
         is_ours(&ids.0) && directory.session(ids.0, ids.1).is_some_and(|facts| is_connecting(&facts.row))
     };
     let mut progress = progress(shared, sessions.iter().copied().filter(is_pending).collect()).await;
-    let both_legs = sessions.iter().flat_map(|ids| [Some(*ids), directory.onward(*ids)]);
+    let both_legs = sessions.iter().flat_map(|ids| [Some(*ids), directory.other_leg(*ids)]);
     let overdue = overdue(shared, both_legs.flatten().map(|ids| ids.0).filter(is_ours).collect()).await;
     let overdue = |ids: SessionIds| overdue.get(&ids.0).copied().map_or(0, u32::from);
     let ipsec = |(tunnel, _): SessionIds| {
@@ -133,7 +133,7 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
         state.filter(|_| is_ours(&tunnel)).map(Into::into)
     };
     let observe = |ids: &SessionIds| {
-        let (next, progress) = (directory.onward(*ids), progress.remove(ids));
+        let (next, progress) = (directory.other_leg(*ids), progress.remove(ids));
         // Include a switched session's call to the next LNS, because packets from that LNS are counted there.
         let legs = [Some(*ids), next].into_iter().flatten();
         let undecodable = legs.clone().find_map(|leg| directory.undecodable().of_session(leg));
@@ -198,8 +198,8 @@ async fn progress(
     sessions: Vec<SessionIds>,
 ) -> BTreeMap<SessionIds, CallSetupProgress> {
     let query = |(tunnel, session), answer| {
-        let order = SessionCommand::Describe(answer);
-        shared.engine.order_session((tunnel, session), order);
+        let command = SessionCommand::Describe(answer);
+        shared.engine.command_session((tunnel, session), command);
     };
     ask_actors(sessions, query).await
 }
@@ -208,8 +208,8 @@ async fn progress(
 /// them.
 async fn overdue(shared: &NodeHandles, tunnels: BTreeSet<TunnelId>) -> BTreeMap<TunnelId, u16> {
     let query = |tunnel, answer| {
-        let order = TunnelCommand::Describe(answer);
-        shared.engine.order_tunnel(tunnel, order);
+        let command = TunnelCommand::Describe(answer);
+        shared.engine.command_tunnel(tunnel, command);
     };
     let mut before = ask_actors(tunnels.into_iter().collect(), query).await;
     before.retain(|_, (_, count)| *count > 0);

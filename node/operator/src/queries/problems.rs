@@ -114,7 +114,7 @@ pub(crate) async fn keep_checking(backend: Arc<NodeBackend>) {
 
 /// What is cheap to read, and changes with the problems that may be over before the next regular check.
 fn early_signs(backend: &NodeBackend) -> impl PartialEq + use<> {
-    let members = backend.shared.members.as_ref().map(|it| (it.alive(), it.is_lonely()));
+    let members = backend.shared.members.as_ref().map(|it| (it.alive(), it.lacks_quorum()));
     let outages = backend.process.history.outages().outages();
     (members, Vec::from_iter(outages.iter().map(|it| (it.identity(), it.subscribers))))
 }

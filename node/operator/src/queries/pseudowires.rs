@@ -51,7 +51,7 @@ pub(crate) fn info(
         .filter_map(|(_, ids)| Some((*ids, shared.directory.session(ids.0, ids.1)?)));
     let open = { sessions }.find(|(_, facts)| facts.row.is_open());
     let reason = match &open {
-        _ if shared.members.as_ref().is_some_and(|members| members.is_lonely()) => {
+        _ if shared.members.as_ref().is_some_and(|members| members.lacks_quorum()) => {
             Some("this node is not part of a quorum".to_owned())
         }
         Some((ids, facts)) => why_not_forwarding(shared, wire, *ids, facts),

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_aaa::radius::quota;
-use holdfast_cluster::records::{Onward, SessionRow, SocketAddress};
+use holdfast_cluster::records::{NextLnsRow, SessionRow, SocketAddress};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::quotas;
 use holdfast_dataplane::rate::{AggregateMembership, Medium, RateLimit};
@@ -162,7 +162,7 @@ const fn config_method(method: holdfast_ppp::AuthMethod) -> holdfast_config::Aut
 }
 
 /// Describes the next LNS of a switched session, such as `shops at 192.0.2.7:1701`.
-fn describe_next_lns(next_lns: &Onward) -> String {
+fn describe_next_lns(next_lns: &NextLnsRow) -> String {
     let endpoint = next_lns.endpoint.as_ref().and_then(SocketAddress::to_std);
     match endpoint {
         Some(endpoint) => format!("{} at {endpoint}", next_lns.name),

@@ -116,7 +116,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
     let is_full = shared.table.published().reserve_in_use();
     let full = "the disk of the data directory is full: new calls are refused; free some space";
     // Without a TUN interface, the TUN warning makes "no route to the core" redundant.
-    let is_new = |one: &ServiceProblem| process.has_tun || *one != ServiceProblem::NoWayToCore;
+    let is_new = |one: &ServiceProblem| process.has_tun || *one != ServiceProblem::NoRouteToCore;
     let problems = process.hindrances(shared).into_iter().filter(is_new);
     let problems = problems.filter(|one| !matches!(one, ServiceProblem::Unfit(_)));
     (!process.has_tun)

@@ -116,9 +116,9 @@ async fn forward_to_operator(mut events: mpsc::Receiver<TraceEvent>, operator: &
 async fn request_from_members(shared: &NodeHandles, number: u64, query: &str, with_packets: bool) -> ! {
     loop {
         if let Some(members) = &shared.members {
-            members.peers().order_all(&trace_messages::encode_trace(number, query));
+            members.peers().broadcast(&trace_messages::encode_trace(number, query));
             if with_packets {
-                members.peers().order_all(&trace_messages::encode_packets(number));
+                members.peers().broadcast(&trace_messages::encode_packets(number));
             }
         }
         sleep(RESEND_INTERVAL).await;
@@ -134,7 +134,7 @@ pub(crate) async fn serve(shared: Arc<NodeHandles>) {
     while let Some(output) = outbox.recv().await {
         Task::optional("trace-lines").catch(|| {
             let order = trace_messages::encode_event(output.number, &output.line);
-            members.peers().send_at_leisure(output.member, Frame::Order(order));
+            members.peers().send_at_leisure(output.member, Frame::Message(order));
         });
     }
 }

@@ -280,7 +280,7 @@ fn reachability_warnings(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<
     let owners: BTreeSet<NodeId> = sessions.iter().map(|session| session.owner).collect();
     let others = owners.into_iter().filter(|owner| *owner != me);
     let report = |owner: NodeId| {
-        let reach = members.ways(owner);
+        let reach = members.reachability(owner);
         let ends = [(reach.core, "core"), (reach.lacs, "LACs")];
         let lost = ends.into_iter().find(|(route, _)| !route.is_sure());
         lost.map(|(_, end)| {

@@ -146,7 +146,7 @@ async fn sync_with_members(shared: Arc<NodeHandles>, mut end_ms: u64) {
             // A leftover file is harmless, because its time is in the past.
             let _ = spawn_blocking(move || super::remove_file(&config.node.data_dir, FILE)).await;
         } else if is_active {
-            members.peers().order_all(&Topic::HoldDown.encode(&end_ms.to_be_bytes()));
+            members.peers().broadcast(&Topic::HoldDown.encode(&end_ms.to_be_bytes()));
         }
         sleep(INTERVAL).await;
     }

@@ -86,7 +86,7 @@ pub fn describe(answering: &MemberAddresses) -> String {
 /// This node's cluster address or certificate cannot be used.
 pub fn frozen_members(config: &Config, answering: &MemberAddresses) -> Result<BTreeSet<NodeId>, String> {
     // Connect as a node without data, which neither supersedes a member nor is refused by one.
-    let fresh = Lineage { generation: 0, fresh: true };
+    let fresh = Lineage { recovery_id: 0, fresh: true };
     let agreement = ConfigDigests::of(config).encode();
     let Some(peers) = PeersConfig::of(config, rand::random(), agreement, fresh, Default::default()) else {
         return Ok(BTreeSet::new());
@@ -108,8 +108,8 @@ struct FrozenMemberListener(mpsc::Sender<NodeId>);
 
 impl PeerEventHandler for FrozenMemberListener {
     fn on_frame(&self, from: NodeId, frame: Frame) {
-        if let Frame::Order(order) = frame
-            && FreezeReport::from_payload(&order).is_some_and(|note| note.failure.is_some())
+        if let Frame::Message(message) = frame
+            && FreezeReport::from_payload(&message).is_some_and(|note| note.failure.is_some())
         {
             // The receiver outlives the peers thread.
             let _ = self.0.send(from);

@@ -174,7 +174,7 @@ pub fn advice(node: NodeId, members: &Members) -> Option<Condition> {
     let group = members.group();
     let other = group.voters.iter().find(|voter| **voter != node)?;
     let is_survivor = group.voters.len() == 2 && group.voters.contains(&node) && !members.is_witness(node);
-    (is_survivor && members.is_lonely() && !members.is_alive(*other)).then(|| {
+    (is_survivor && members.lacks_quorum() && !members.is_alive(*other)).then(|| {
         ConditionCode::PromotionNeeded.with(format!(
             "node {other}, the other node of this pair, does not answer: this node takes no new calls, and \
              forwards no longer than [cluster] isolation_limit. Bring node {other} back, or power it off and \
@@ -238,10 +238,10 @@ pub fn complete(config: &Config) -> Result<Option<SavedLastPacketTimes>, String>
     {
         tracing::warn!(target: LOG_TARGET, "{notice}");
     }
-    let generation = super::become_only_member(config, survivor).map_err(|error| failed(&error))?;
+    let recovery_id = super::become_only_member(config, survivor).map_err(|error| failed(&error))?;
     tracing::warn!(
         target: LOG_TARGET,
-        generation,
+        recovery_id,
         "this node was promoted and is now the only member of the cluster"
     );
     Ok(Some(last_activity))

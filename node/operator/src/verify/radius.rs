@@ -39,7 +39,7 @@ pub(super) fn check(config: &Config) -> Vec<VerifiedItem> {
             groups,
             purpose,
             content,
-            patience: REPLY_TIMEOUT,
+            timeout: REPLY_TIMEOUT,
             wanted: None,
             lac: None,
         };

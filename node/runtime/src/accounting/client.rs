@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_aaa::accounting::Request;
 use holdfast_aaa::radius::AttributeTooLong;
 use holdfast_aaa::radius::request::AttemptLog;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 
 /// The result of an accounting request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub trait AccountingClient: Send + Sync + 'static {
     fn accounts(&self, group: &str) -> bool;
     /// Whether an earlier process was waiting for a server to confirm this record. It must not vanish silently if
     /// accounting has been switched off since.
-    fn is_backlog(&self, _: &Owed) -> bool {
+    fn is_backlog(&self, _: &PendingRecord) -> bool {
         false
     }
     /// Returns the default seconds between Interim-Updates, or 0 for none.

@@ -18,7 +18,7 @@ use std::{fs, io};
 use compact_str::CompactString;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::Table;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_io::tasks::Task;
 use holdfast_io::{atomic_file, clock};
 use holdfast_protocol::SessionIds;
@@ -79,7 +79,7 @@ impl TotalsSnapshot {
 }
 
 /// The Stop records without final counters, and the index of the last applied log entry.
-type UnfinalizedStopRecords = (Vec<Arc<Owed>>, u64);
+type UnfinalizedStopRecords = (Vec<Arc<PendingRecord>>, u64);
 
 /// Collects, reports and persists the traffic counters of all sessions.
 #[derive(Debug)]
@@ -107,7 +107,7 @@ impl CounterCheckpoint {
         let dir = common.config.load().node.data_dir.clone();
         let published = common.table.published();
         let incarnation =
-            ProcessIncarnation { generation: published.generation(), number: published.incarnation() };
+            ProcessIncarnation { recovery_id: published.recovery_id(), number: published.incarnation() };
         let identity = (common.config.load().node.id, incarnation);
         let reports =
             common.members.as_ref().map_or_else(Arc::default, |members| members.exchange().reports.clone());
@@ -267,7 +267,12 @@ impl CounterCheckpoint {
             CounterFileContents::of(&self.reports, counted.into_iter());
         let mut files = vec![(FILE, text)];
         if let Some((members, plan)) = planned {
-            members.send_report(&plan, [&sums, &round.reported], closed_before, self.common.directory.ways());
+            members.send_report(
+                &plan,
+                [&sums, &round.reported],
+                closed_before,
+                self.common.directory.path_mtus(),
+            );
             files.push((OTHERS_FILE, others));
         }
         round.reported = Arc::new(sums);

@@ -82,7 +82,7 @@ impl DirectAccountingClient {
             groups: vec![group.into()],
             purpose: AuthOrAccounting::Accounting,
             content,
-            patience: timeout,
+            timeout,
             wanted: Some(wanted),
             lac: None,
         };
@@ -103,7 +103,7 @@ fn timeout_for(request: &Request) -> Duration {
     match request {
         Request::On { .. } => ACCOUNTING_ON_TIMEOUT,
         Request::Off { .. } => ACCOUNTING_OFF_TIMEOUT,
-        Request::Owed(..) => RECORD_TIMEOUT,
+        Request::Pending(..) => RECORD_TIMEOUT,
         Request::Interim(_) => INTERIM_TIMEOUT,
     }
 }

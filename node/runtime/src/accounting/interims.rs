@@ -124,7 +124,7 @@ async fn read_due_interims(common: &RuntimeHandles, these: Vec<SessionIds>) -> V
         for message in
             stop_backdating::encode(audited.map(|due| (due.session.acct_session_id.as_str(), due.elapsed_ms)))
         {
-            members.peers().order_all(&message);
+            members.peers().broadcast(&message);
         }
     }
     due

@@ -13,7 +13,7 @@ const LOG_TARGET: &str = "holdfast::accounting";
 impl AccountingDeliveryTask {
     /// Like [`Self::deliver`]. A record leaves the table only if a server or the file has it.
     pub(super) fn deliver_or_save(&self, key: RequestKey, group: &str, request: Request) -> AccountingFuture {
-        let Request::Owed(record, traffic) = request.clone() else {
+        let Request::Pending(record, traffic) = request.clone() else {
             return self.deliver(key, group, request);
         };
         let (common, group, delivery) =

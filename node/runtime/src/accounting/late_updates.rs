@@ -9,7 +9,7 @@ use holdfast_aaa::accounting::sender::{DeliveryNotice, HeldStopPolicy, StopEvent
 use holdfast_aaa::accounting::{InterimSnapshot, Request, RequestKey};
 use holdfast_aaa::radius::request::AttemptLog;
 use holdfast_cluster::records::Prefix;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_io::clock;
 use holdfast_telemetry::metrics::Counter;
 
@@ -27,10 +27,10 @@ impl AccountingDeliveryTask {
         let deliver = |request| self.client.deliver_logged(group, request, log.clone());
         match &request {
             Request::Interim(update) => self.watch_update(update, deliver(request.clone()), log),
-            Request::Owed(stop, traffic) if sender.may_be_repetition(stop.sequence) => {
-                deliver(Request::Owed(self.without_reused_address(stop), *traffic))
+            Request::Pending(stop, traffic) if sender.may_be_repetition(stop.sequence) => {
+                deliver(Request::Pending(self.without_reused_address(stop), *traffic))
             }
-            Request::Owed(..) | Request::On { .. } | Request::Off { .. } => deliver(request),
+            Request::Pending(..) | Request::On { .. } | Request::Off { .. } => deliver(request),
         }
     }
 
@@ -100,7 +100,7 @@ impl AccountingDeliveryTask {
 
     /// Leaves out the IPv4 address if the user has it again. A server that keys leases by line or by user would free
     /// the lease of the new session.
-    fn without_reused_address(&self, stop: &Owed) -> Arc<Owed> {
+    fn without_reused_address(&self, stop: &PendingRecord) -> Arc<PendingRecord> {
         let is_reused = |address: &Prefix| {
             let mut online = self.common.directory.of_user(stop.session.user().unwrap_or_default());
             online.any(|(_, entry)| entry.row.ppp.as_ref().is_some_and(|ppp| ppp.addresses.contains(address)))

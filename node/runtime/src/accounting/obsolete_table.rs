@@ -9,7 +9,7 @@ use holdfast_aaa::accounting::{Request, server_group, stored_nas};
 use holdfast_cluster::Table;
 use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::AccountingKind;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_config::Config;
 use holdfast_lns::terminate_cause;
 
@@ -38,7 +38,7 @@ pub fn save_records(config: &Config, table: &Table, since_promotion: Duration) -
 
     let mut texts = BTreeMap::<String, String>::new();
     let pending =
-        table.outbox().map(|record| (record.clone(), table.owed_extensions(record.sequence).cloned()));
+        table.outbox().map(|record| (record.clone(), table.pending_extensions(record.sequence).cloned()));
     let pending = pending.map(|(record, list)| (record, [list.unwrap_or_default(), Extensions::default()]));
     for (record, [own, of_tunnel]) in pending.chain(final_stops(table, since_promotion)) {
         // A group that the file no longer has may have had accounting.
@@ -61,10 +61,13 @@ pub fn save_records(config: &Config, table: &Table, since_promotion: Duration) -
 }
 
 /// Returns the Stops with the extension lists of their session and tunnel.
-fn final_stops(table: &Table, opened_within: Duration) -> impl Iterator<Item = (Arc<Owed>, [Extensions; 2])> {
+fn final_stops(
+    table: &Table,
+    opened_within: Duration,
+) -> impl Iterator<Item = (Arc<PendingRecord>, [Extensions; 2])> {
     table.tunnels().flat_map(move |(id, tunnel)| {
         tunnel.sessions().filter_map(move |(session, row)| {
-            let stop = Owed {
+            let stop = PendingRecord {
                 sequence: FINAL_STOP,
                 kind: AccountingKind::Stop,
                 event_ms: table.now_ms(),

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::accounting::{FinalCounterTracker, Sender};
-use holdfast_cluster::commands::{ExtendedCommand, FinalTraffic, Finalize, StopTime};
+use holdfast_cluster::commands::{Command, FinalTraffic, Finalize, StopTime};
 use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_cluster::{Epoch, Table};
 use holdfast_protocol::{Group, SessionIds};
 
@@ -30,7 +30,7 @@ const PAGE_SIZE: usize = 4_096;
 #[derive(Debug)]
 pub struct OutboxPage {
     /// Oldest first.
-    pub records: Vec<Arc<Owed>>,
+    pub records: Vec<Arc<PendingRecord>>,
     /// The sequence number at which the next page starts.
     pub next: u64,
     /// Whether no further records are available yet.
@@ -52,7 +52,7 @@ impl OutboxPage {
         let end = published.accounting.processed_before();
         let records = table.outbox_from(from).take_while(|record| record.sequence < end);
         let records: Vec<_> = records.take(PAGE_SIZE).cloned().collect();
-        let next_sequence = table.next_owed();
+        let next_sequence = table.next_record();
         let is_last = records.len() < PAGE_SIZE;
         let next = match records.last().filter(|_| !is_last) {
             Some(last) => last.sequence + 1,
@@ -71,11 +71,11 @@ impl OutboxPage {
 }
 
 /// Stop records as the table has them, by sequence number.
-pub(crate) type StoredStops = BTreeMap<u64, Arc<Owed>>;
+pub(crate) type StoredStops = BTreeMap<u64, Arc<PendingRecord>>;
 
 /// Reads those of these Stops that are still in the outbox.
 pub fn read_stops(table: &Table, sequences: &[u64]) -> StoredStops {
-    let stored = sequences.iter().filter_map(|sequence| table.owed(*sequence));
+    let stored = sequences.iter().filter_map(|sequence| table.pending_record(*sequence));
     stored.map(|stop| (stop.sequence, stop.clone())).collect()
 }
 
@@ -117,13 +117,13 @@ impl OutboxDelivery {
         now: Duration,
         published: &PublishedTableState,
         page: &OutboxPage,
-        server_group: impl Fn(&Owed) -> Option<&str>,
+        server_group: impl Fn(&PendingRecord) -> Option<&str>,
     ) {
         self.sender.forget_before(page.first);
         for record in &page.records {
             self.closing.note_record(now, record);
             if published.owns(record.tunnel) {
-                self.sender.owe(now, record, server_group(record));
+                self.sender.enqueue(now, record, server_group(record));
                 self.closing.request_counters(now, &self.sender, record.sequence);
             }
         }
@@ -156,12 +156,17 @@ impl OutboxDelivery {
         let ids = stops.iter().map(|stop| stop.session.acct_session_id.as_str());
         let times = accounting.stop_times.reports(published.now(now), ids).into_iter();
         // The stop times go first, because the arrival of the counters lets the owner finalize these Stops.
-        Vec::from_iter(times.map(Frame::Order).chain(counters.map(Frame::Counters)))
+        Vec::from_iter(times.map(Frame::Message).chain(counters.map(Frame::Counters)))
     }
 
     /// Takes the Stops that all nodes have closed. `members` has each connected member's "closed before". The
     /// caller queries the members' counters, and then calls [`Self::handle_gathered`].
-    pub fn poll_gather(&mut self, now: Duration, is_outage: bool, members: &[u64]) -> Option<Vec<Arc<Owed>>> {
+    pub fn poll_gather(
+        &mut self,
+        now: Duration,
+        is_outage: bool,
+        members: &[u64],
+    ) -> Option<Vec<Arc<PendingRecord>>> {
         if is_outage {
             self.closing.note_outage(now);
         }
@@ -169,7 +174,8 @@ impl OutboxDelivery {
             return None;
         }
         let closed = self.closing.take_final(now, members).into_iter();
-        let stops = Vec::from_iter(closed.filter_map(|sequence| self.sender.owed(sequence).cloned()));
+        let stops =
+            Vec::from_iter(closed.filter_map(|sequence| self.sender.pending_record(sequence).cloned()));
         self.finalizing += usize::from(!stops.is_empty());
         (!stops.is_empty()).then_some(stops)
     }
@@ -180,10 +186,10 @@ impl OutboxDelivery {
         &mut self,
         now: Duration,
         published: &PublishedTableState,
-        stops: &[Arc<Owed>],
+        stops: &[Arc<PendingRecord>],
         is_complete: bool,
         all_totals: impl Fn(SessionIds, &str) -> TrafficTotals,
-    ) -> Option<(ExtendedCommand, Vec<u64>)> {
+    ) -> Option<(Command, Vec<u64>)> {
         let (mut records, mut times, clocks) = (Vec::new(), Vec::new(), published.now(now));
         for stop in stops {
             let (sequence, id) = (stop.sequence, &stop.session.acct_session_id);

@@ -61,7 +61,7 @@ impl RelayMessage {
 /// Sends notices to all connected members.
 pub(super) fn broadcast(members: &Members, notices: &[DeliveryNotice]) {
     for batch in notices.chunks(NOTICES_PER_MESSAGE) {
-        members.peers().order_all(&RelayMessage::Notices(batch.to_vec()).encode());
+        members.peers().broadcast(&RelayMessage::Notices(batch.to_vec()).encode());
     }
 }
 
@@ -151,7 +151,7 @@ impl AccountingRelay {
     fn send_message(&self, node: NodeId, message: &RelayMessage) -> bool {
         self.members
             .upgrade()
-            .is_some_and(|members| members.peers().send(node, Frame::Order(message.encode())))
+            .is_some_and(|members| members.peers().send(node, Frame::Message(message.encode())))
     }
 }
 

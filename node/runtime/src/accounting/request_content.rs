@@ -7,7 +7,7 @@ use holdfast_aaa::accounting::radclient_text;
 use holdfast_aaa::accounting::{NasAccountingSettings, Request, record, server_group};
 use holdfast_aaa::radius::request::{NasIdentity, RequestContent};
 use holdfast_cluster::records::{NasAttributes, Traffic, Vrf};
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_config::Config;
 
 use super::AccountingOutcome;
@@ -22,7 +22,7 @@ pub(super) fn build(
     request: &Request,
 ) -> Result<RequestContent, AccountingOutcome> {
     let stored = match (request, directory) {
-        (Request::Owed(record, _), Some(directory)) => {
+        (Request::Pending(record, _), Some(directory)) => {
             let list = directory.nas().of_record(record.sequence);
             (list.get().map(Arc::new), list.get().map(Arc::new))
         }
@@ -41,14 +41,14 @@ pub(super) fn build(
 /// Returns a record as `radclient` reads it. One that does not fit into a packet loses its Class attributes, which are
 /// the only ones without a small limit.
 pub(super) fn as_text(
-    record: &Arc<Owed>,
+    record: &Arc<PendingRecord>,
     traffic: Option<Traffic>,
     build: impl Fn(&Request) -> Result<RequestContent, AccountingOutcome>,
 ) -> String {
-    let content = build(&Request::Owed(record.clone(), traffic)).or_else(|_| {
-        let mut shorter = Owed::clone(record);
+    let content = build(&Request::Pending(record.clone(), traffic)).or_else(|_| {
+        let mut shorter = PendingRecord::clone(record);
         Arc::make_mut(&mut shorter.session).ppp.iter_mut().for_each(|ppp| ppp.classes.clear());
-        build(&Request::Owed(Arc::new(shorter), traffic))
+        build(&Request::Pending(Arc::new(shorter), traffic))
     });
     radclient_text::format(record.session.user().unwrap_or_default(), &content.expect("the rest fits"))
 }
@@ -61,7 +61,7 @@ pub(super) fn with_stored(
     (stored, vrf): (Option<Arc<NasAttributes>>, Option<Arc<Vrf>>),
 ) -> Result<RequestContent, AccountingOutcome> {
     let group = match request {
-        Request::Owed(record, _) => server_group(&record.session),
+        Request::Pending(record, _) => server_group(&record.session),
         Request::Interim(interim) => server_group(&interim.session),
         Request::On { .. } | Request::Off { .. } => None,
     };

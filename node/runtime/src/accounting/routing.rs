@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_aaa::accounting::Request;
 use holdfast_aaa::radius::request::AttemptLog;
 use holdfast_cluster::NodeId;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_io::clock;
 use holdfast_telemetry::metrics::Counter;
 
@@ -69,14 +69,14 @@ impl DirectOrRelayedClient {
             match self.route(group) {
                 AccountingRoute::Local => return self.send_directly(group, request, log).await,
                 AccountingRoute::Through(node) => return self.send_through(node, group, request, log).await,
-                AccountingRoute::Hold if matches!(request, Request::Owed(..)) => {
+                AccountingRoute::Hold if matches!(request, Request::Pending(..)) => {
                     tokio::time::sleep(POLL_INTERVAL).await
                 }
-                AccountingRoute::Unaccounted if !matches!(request, Request::Owed(owed, _) if self.is_backlog(owed)) =>
+                AccountingRoute::Unaccounted if !matches!(request, Request::Pending(pending_record, _) if self.is_backlog(pending_record)) =>
                 {
                     return AccountingOutcome::Discarded;
                 }
-                _ if matches!(request, Request::Owed(..)) => return AccountingOutcome::NoServer,
+                _ if matches!(request, Request::Pending(..)) => return AccountingOutcome::NoServer,
                 AccountingRoute::Unaccounted | AccountingRoute::Hold | AccountingRoute::NoServer => {
                     self.common.metrics.count(Counter::AccountingInterimsDropped);
                     return AccountingOutcome::Cancelled;
@@ -153,7 +153,7 @@ impl AccountingClient for DirectOrRelayedClient {
             || self.assess(|fitness| fitness.others_have_accounting_for(group)) == Some(true)
     }
 
-    fn is_backlog(&self, record: &Owed) -> bool {
+    fn is_backlog(&self, record: &PendingRecord) -> bool {
         record.event_ms + SETTLED_WITHIN_MS <= self.started_ms
     }
 
@@ -172,7 +172,7 @@ impl AccountingClient for DirectOrRelayedClient {
     fn deliver_logged(&self, group: &str, request: Request, log: Arc<AttemptLog>) -> AccountingFuture {
         let tunnel = match &request {
             Request::On { .. } | Request::Off { .. } => None,
-            Request::Owed(record, _) => Some(record.tunnel),
+            Request::Pending(record, _) => Some(record.tunnel),
             Request::Interim(interim) => interim.tunnel.id(),
         };
         let Some(tunnel) = tunnel else {

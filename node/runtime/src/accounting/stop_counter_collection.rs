@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_io::clock;
 
 use super::outbox::read_stops;
@@ -27,7 +27,7 @@ impl AccountingDeliveryTask {
 
     pub(super) fn finalize_stops(&mut self) {
         let members = self.common.members.as_ref();
-        let is_outage = members.is_some_and(|members| members.is_lonely() && !members.has_lease());
+        let is_outage = members.is_some_and(|members| members.lacks_quorum() && !members.has_lease());
         let closed = members.map_or_else(Vec::new, |members| {
             let connected = members.peers().connected().into_iter();
             Vec::from_iter(connected.map(|node| members.reports().closed_before(node)))
@@ -43,16 +43,16 @@ impl AccountingDeliveryTask {
         });
     }
 
-    pub(super) fn on_gathered(&mut self, stops: &[Arc<Owed>], is_complete: bool) {
+    pub(super) fn on_gathered(&mut self, stops: &[Arc<PendingRecord>], is_complete: bool) {
         let (now, table, outbox) = (clock::since_boot(), self.common.table.clone(), &mut self.outbox);
         let totals = |ids, id: &str| self.checkpoint.all_totals(ids, id);
         let finalize = outbox.handle_gathered(now, table.published(), stops, is_complete, totals);
         let Some((command, sequences)) = finalize else {
             return;
         };
-        let (verdict, requested) = (self.propose(command), sequences.clone());
+        let (result, requested) = (self.propose(command), sequences.clone());
         self.work.spawn(async move {
-            let stored = match verdict.await {
+            let stored = match result.await {
                 true => table.peek(move |table| read_stops(table, &requested)).await,
                 false => None,
             };

@@ -65,7 +65,7 @@ impl DescriptorSet {
     }
 
     pub(crate) fn add_bpf_link(&mut self, hook: XdpAttachment) {
-        self.add(format!("{HOOK} {} {}", hook.card, hook.is_open), hook.link);
+        self.add(format!("{HOOK} {} {}", hook.nic, hook.is_open), hook.link);
     }
 
     /// Makes a keeper of any version hold these descriptors indefinitely. No XDP program reads this lease.
@@ -117,11 +117,7 @@ impl DescriptorSet {
     pub(crate) fn bpf_links(&self) -> Vec<XdpAttachment> {
         let hook = |(rest, link): (&str, &Arc<File>)| {
             let (nic, is_open) = split(rest);
-            Some(XdpAttachment {
-                card: nic.parse().ok()?,
-                link: link.clone(),
-                is_open: is_open.parse().ok()?,
-            })
+            Some(XdpAttachment { nic: nic.parse().ok()?, link: link.clone(), is_open: is_open.parse().ok()? })
         };
         self.all(HOOK).filter_map(hook).collect()
     }

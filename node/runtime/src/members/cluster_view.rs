@@ -47,8 +47,8 @@ pub trait ClusterView: Debug + Send + Sync {
     /// Queues a frame for a member. Returns `false` if it was dropped.
     fn send(&self, to: NodeId, frame: Frame) -> bool;
 
-    /// Queues a `Frame::Order` for all connected members.
-    fn order_all(&self, order: &[u8]);
+    /// Queues a `Frame::Message` for all connected members.
+    fn broadcast(&self, message: &[u8]);
 }
 
 /// Answers [`ClusterView::has_applied`] from the log index that each member has reported.
@@ -106,7 +106,7 @@ impl ClusterView for Members {
         self.peers.send(to, frame)
     }
 
-    fn order_all(&self, order: &[u8]) {
-        self.peers.order_all(order);
+    fn broadcast(&self, message: &[u8]) {
+        self.peers.broadcast(message);
     }
 }

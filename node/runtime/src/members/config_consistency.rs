@@ -52,7 +52,7 @@ struct MemberConfigReport {
     versions: (u32, u32),
     agreement: Option<ConfigDigests>,
     past: StoredMembership,
-    generation: u64,
+    recovery_id: u64,
     /// How many seconds the member's clock is ahead of ours, if the difference is large enough to report.
     ahead: Option<i64>,
     /// The differences that were last logged.
@@ -98,7 +98,7 @@ impl ConfigConsistencyChecker {
             versions: (hello.oldest_version, hello.newest_version),
             agreement: ConfigDigests::decode(&hello.configuration),
             past: hello.past.clone(),
-            generation: hello.lineage.generation,
+            recovery_id: hello.lineage.recovery_id,
             ahead: None,
             logged,
         };
@@ -180,8 +180,8 @@ impl ConfigConsistencyChecker {
     /// joining node can also reach nodes with obsolete data, whose membership is treated as empty.
     pub fn pasts(&self) -> BTreeMap<NodeId, StoredMembership> {
         let reported = &self.state().reports;
-        let newest = reported.values().map(|reported| reported.generation).max();
-        let past = |reported: &MemberConfigReport| match Some(reported.generation) == newest {
+        let newest = reported.values().map(|reported| reported.recovery_id).max();
+        let past = |reported: &MemberConfigReport| match Some(reported.recovery_id) == newest {
             true => reported.past.clone(),
             false => StoredMembership::default(),
         };

@@ -81,7 +81,7 @@ impl Members {
     pub fn publish_key_digests(&self, settings: &SettingDigests) {
         self.agreements().set_own_settings(settings.clone());
         let message = serde_json::to_vec(settings).expect("all keys are strings");
-        self.peers.order_all(&Topic::Settings.encode(&message));
+        self.peers.broadcast(&Topic::Settings.encode(&message));
     }
 }
 

@@ -166,5 +166,5 @@ impl Members {
 }
 
 fn frame(message: &[u8]) -> Frame {
-    Frame::Order(Topic::Counters.encode(message))
+    Frame::Message(Topic::Counters.encode(message))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::{Health, Report};
-use holdfast_cluster::ways::Extent;
+use holdfast_cluster::reachability::Extent;
 use parking_lot::Mutex;
 
 use super::latest_by_member::LatestByMember;

@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Health;
-use holdfast_cluster::ways::Extent;
+use holdfast_cluster::reachability::Extent;
 
 pub(crate) use self::assessor::{AccountingRoute, FitnessAssessor, OtherMemberState};
 pub use self::assessor::{FitnessInputs, FitnessReport};
@@ -74,7 +74,7 @@ impl Members {
     /// Sends this node's fitness report to the other members.
     pub fn send_fitness(&self, note: &FitnessReport) {
         let message = serde_json::to_vec(note).expect("serializes to JSON");
-        self.peers.order_all(&Topic::Fitness.encode(&message));
+        self.peers.broadcast(&Topic::Fitness.encode(&message));
     }
 
     /// Builds the assessor's view of another member.

@@ -46,9 +46,9 @@ pub struct FreezeReport {
 }
 
 impl FreezeReport {
-    /// Decodes the payload of a `Frame::Order`. Returns `None` for other messages.
-    pub fn from_payload(order: &[u8]) -> Option<Self> {
-        serde_json::from_slice(order.strip_prefix(&Topic::Frozen.encode(&[])[..])?).ok()
+    /// Decodes the payload of a `Frame::Message`. Returns `None` for other messages.
+    pub fn from_payload(message: &[u8]) -> Option<Self> {
+        serde_json::from_slice(message.strip_prefix(&Topic::Frozen.encode(&[])[..])?).ok()
     }
 }
 

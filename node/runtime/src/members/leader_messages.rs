@@ -66,7 +66,8 @@ pub enum LeaderMessage {
 pub struct LeaderRequest {
     /// Matches the reply to this request.
     pub token: u64,
-    pub order: ClusterOperation,
+    #[serde(rename = "order")]
+    pub operation: ClusterOperation,
     /// The requester's remaining timeout in milliseconds. Older releases omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_ms: Option<u64>,
@@ -188,7 +189,7 @@ mod tests {
         for message in [
             LeaderMessage::Ask(LeaderRequest {
                 token: 7,
-                order: ClusterOperation::Add { node: NodeId::new(4) },
+                operation: ClusterOperation::Add { node: NodeId::new(4) },
                 remaining_ms: Some(900),
             }),
             LeaderMessage::Answered(LeaderReply {
@@ -210,8 +211,8 @@ mod tests {
     fn request_queue_is_bounded() {
         let queues = LeaderCommandQueues::default();
         let request_with = |token| {
-            let order = ClusterOperation::Remove { node: NodeId::new(2) };
-            let request = LeaderRequest { token, order, remaining_ms: None };
+            let operation = ClusterOperation::Remove { node: NodeId::new(2) };
+            let request = LeaderRequest { token, operation, remaining_ms: None };
             queues.take(NodeId::new(3), LeaderMessage::Ask(request))
         };
         assert!((0..COMMANDS_MAX as u64).all(request_with));

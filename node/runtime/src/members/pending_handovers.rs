@@ -111,7 +111,7 @@ impl Drop for BusyTunnelGuard {
     }
 }
 
-/// A handover message between nodes, sent in a `Frame::Order`. Releases that do not support a message ignore
+/// A handover message between nodes, sent in a `Frame::Message`. Releases that do not support a message ignore
 /// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HandoverMessage {
@@ -139,17 +139,17 @@ const GROUP_OCTETS: usize = 32;
 
 impl HandoverMessage {
     pub fn encode(&self) -> Vec<u8> {
-        let order = match self {
+        let request = match self {
             Self::Stopping => return vec![tags::STOPPING],
             Self::Drained => return vec![tags::DRAINED],
-            Self::HandOver(order) => order,
+            Self::HandOver(request) => request,
         };
         let mut groups = [0; GROUP_OCTETS];
-        for group in &order.groups {
+        for group in &request.groups {
             groups[group.index() / 8] |= 1 << (group.index() % 8);
         }
-        let mut octets = vec![tags::HAND_OVER, u8::from(order.lead)];
-        octets.extend_from_slice(&order.to.get().to_be_bytes());
+        let mut octets = vec![tags::HAND_OVER, u8::from(request.lead)];
+        octets.extend_from_slice(&request.to.get().to_be_bytes());
         octets.extend_from_slice(&groups);
         octets
     }
@@ -180,17 +180,17 @@ mod tests {
 
     #[test]
     fn messages_round_trip_and_other_input_is_rejected() {
-        let order = HandoverRequest {
+        let request = HandoverRequest {
             groups: vec![Group::new(0), Group::new(9), Group::new(255)],
             to: NodeId::new(3),
             lead: true,
         };
-        let octets = HandoverMessage::HandOver(order.clone()).encode();
+        let octets = HandoverMessage::HandOver(request.clone()).encode();
         let mut expected = vec![0xd0, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0x01, 0x02];
         expected.extend([0; 29]);
         expected.push(0x80);
         assert_eq!(octets, expected);
-        assert_eq!(HandoverMessage::decode(&octets), Some(HandoverMessage::HandOver(order)));
+        assert_eq!(HandoverMessage::decode(&octets), Some(HandoverMessage::HandOver(request)));
         assert_eq!(
             HandoverMessage::decode(&HandoverMessage::Stopping.encode()),
             Some(HandoverMessage::Stopping)

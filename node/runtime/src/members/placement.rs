@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_cluster::liveness::{Health, Service, most_able, without_sick};
-use holdfast_cluster::table::Shares;
-use holdfast_cluster::ways::{Extent, Ways};
+use holdfast_cluster::reachability::{Extent, Reachability};
+use holdfast_cluster::table::GroupAssignment;
 use holdfast_cluster::{NodeId, Replica, replica};
 
 /// Tunnel groups by their new owner.
@@ -14,7 +14,7 @@ pub type GroupsByNewOwner = BTreeMap<NodeId, Vec<u32>>;
 /// it moves all groups of that node; otherwise it rebalances. With `to`, it returns only the moves to that
 /// node.
 pub fn plan_moves(
-    shares: &Shares,
+    shares: &GroupAssignment,
     owners: &[NodeId],
     from: Option<NodeId>,
     to: Option<NodeId>,
@@ -64,7 +64,7 @@ pub fn pass_leadership(replica: &mut Replica, unwilling: &BTreeSet<NodeId>) -> O
 
 /// The best confirmed reachability of the LACs and the core among the other members, except witnesses.
 pub fn best_reachability(
-    reach: &BTreeMap<NodeId, Ways>,
+    reach: &BTreeMap<NodeId, Reachability>,
     me: NodeId,
     witnesses: &BTreeSet<NodeId>,
 ) -> Option<Extent> {
@@ -73,7 +73,7 @@ pub fn best_reachability(
 }
 
 /// Whether another member has, or has had, a route to the core.
-pub fn others_reach_core(reach: &BTreeMap<NodeId, Ways>, me: NodeId) -> bool {
+pub fn others_reach_core(reach: &BTreeMap<NodeId, Reachability>, me: NodeId) -> bool {
     reach.iter().any(|(node, reach)| *node != me && reach.core.is_known())
 }
 

@@ -15,13 +15,13 @@ use super::{call_history_messages, host_addresses, relay_codec, trace_messages, 
 
 pub(crate) fn messages() -> Vec<Vec<u8>> {
     let ids = TunnelId::new(0x102).zip(SessionId::new(0x304)).expect("not 0");
-    let order = ClusterOperation::Add { node: NodeId::new(4) };
+    let operation = ClusterOperation::Add { node: NodeId::new(4) };
     let answer = Ok(LeaderCommandOutcome::Done { groups_moved: 3 });
     let handover = HandoverRequest { groups: vec![Group::new(9)], to: NodeId::new(2), lead: true };
     let faults = trunk_reports::TrunkFaults([("eth1".into(), [(7, "down".into())].into())].into());
     let mut all = vec![
         relay_codec::encode_disconnect(ids.0, Some(ids.1)),
-        LeaderMessage::Ask(LeaderRequest { token: 1, order, remaining_ms: Some(5) }).encode(),
+        LeaderMessage::Ask(LeaderRequest { token: 1, operation, remaining_ms: Some(5) }).encode(),
         LeaderMessage::Answered(LeaderReply { token: 1, answer }).encode(),
         LeaderMessage::NoMember.encode(),
         HandoverMessage::HandOver(handover).encode(),

@@ -16,8 +16,8 @@ pub fn encode_disconnect(tunnel: TunnelId, session: Option<SessionId>) -> Vec<u8
 }
 
 /// Decodes a disconnect command. Returns `None` if it is malformed.
-pub(crate) fn decode_disconnect(order: &[u8]) -> Option<InboundMessage> {
-    let [a, b, c, d] = *order else { return None };
+pub(crate) fn decode_disconnect(message: &[u8]) -> Option<InboundMessage> {
+    let [a, b, c, d] = *message else { return None };
     Some(InboundMessage::Disconnect {
         tunnel: TunnelId::new(u16::from_be_bytes([a, b]))?,
         session: SessionId::new(u16::from_be_bytes([c, d])),

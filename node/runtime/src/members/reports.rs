@@ -23,7 +23,7 @@ pub trait Report: Serialize + DeserializeOwned + Clone + Debug + Default + Send 
         Self::listen(members.topics());
         members
             .peers()
-            .order_all(&Self::TOPIC.encode(&serde_json::to_vec(self).expect("serializes to JSON")));
+            .broadcast(&Self::TOPIC.encode(&serde_json::to_vec(self).expect("serializes to JSON")));
     }
 
     /// The reports of the other members that still count.

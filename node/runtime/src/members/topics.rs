@@ -51,9 +51,9 @@ impl TopicListeners {
     }
 
     /// Passes a message to its topic's listener. Returns `false` if it has no known topic tag.
-    pub fn take(&self, from: NodeId, order: &[u8]) -> bool {
-        let Some(MessageKind::Topic(topic)) = classify(order) else { return false };
-        self.deliver(topic, from, order);
+    pub fn take(&self, from: NodeId, message: &[u8]) -> bool {
+        let Some(MessageKind::Topic(topic)) = classify(message) else { return false };
+        self.deliver(topic, from, message);
         true
     }
 

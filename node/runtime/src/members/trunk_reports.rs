@@ -68,8 +68,8 @@ pub fn encode(faults: &TrunkFaults, hosts: Vec<(String, Vec<Mac>)>) -> Vec<Vec<u
 
 impl TrunkReports {
     /// Stores a member's report. Returns `false` for other messages.
-    pub fn take(&self, from: NodeId, order: &[u8]) -> bool {
-        let Some(Ok(report)) = order.strip_prefix(&[tags::TRUNK_REPORT]).map(TrunkReport::decode) else {
+    pub fn take(&self, from: NodeId, message: &[u8]) -> bool {
+        let Some(Ok(report)) = message.strip_prefix(&[tags::TRUNK_REPORT]).map(TrunkReport::decode) else {
             return false;
         };
         let faults = |trunk: Trunk| {
@@ -107,7 +107,7 @@ mod tests {
         let (messages, received, node) =
             (encode(&faults, hosts.clone()), TrunkReports::default(), NodeId::new(2));
         assert_eq!(messages.len(), 3);
-        assert!(messages.iter().all(|order| received.take(node, order)));
+        assert!(messages.iter().all(|message| received.take(node, message)));
         assert_eq!(received.faults(), [(node, faults)].into());
         assert_eq!(received.take_hosts(), hosts.into_iter().collect());
         assert!(received.take_hosts().is_empty() && !received.take(node, &[tags::TRUNK_REPORT + 1]));

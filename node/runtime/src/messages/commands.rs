@@ -111,7 +111,7 @@ pub enum SessionCommand {
     /// Show this text in the session's traces.
     Trace(&'static str),
     /// The outcome of a switched session's outbound call.
-    Onwards(Box<OutboundCallResult>),
+    OutboundCall(Box<OutboundCallResult>),
     /// End the session for this reason: LCP Terminate-Request, then CDN.
     Close(Why),
     /// Report how far the call's setup has progressed.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use holdfast_cluster::records::SessionRow;
-use holdfast_cluster::{Life, Refusal};
+use holdfast_cluster::{Generation, Refusal};
 use holdfast_protocol::{Group, SessionId, TunnelId};
 use tokio::sync::mpsc;
 
@@ -15,19 +15,19 @@ use super::{SessionCommand, TunnelCommand, TunnelSnapshot};
 #[derive(Debug)]
 pub enum ShardInput {
     /// The table's answer to a change.
-    ChangeVerdict {
+    ChangeResult {
         /// The tunnel that proposed the change.
         tunnel: TunnelId,
         /// The generation of the tunnel's actor that proposed the change. Each restart of the actor begins a
         /// new one.
-        life: Life,
+        generation: Generation,
         /// The revision of the change.
         revision: u64,
         /// Why the table rejected the change; `None` if it was accepted.
         refusal: Option<Refusal>,
     },
     /// The table's answer to the removal of a tombstone, the row that a closed tunnel leaves behind.
-    RemovalVerdict {
+    RemovalResult {
         /// The tunnel whose tombstone was to be removed.
         tunnel: TunnelId,
         /// Why the table rejected the removal; `None` if it was accepted.
@@ -71,13 +71,13 @@ pub enum ShardInput {
         datagram: Vec<u8>,
     },
     /// A command for a tunnel.
-    Tunnel { tunnel: TunnelId, order: TunnelCommand },
+    Tunnel { tunnel: TunnelId, command: TunnelCommand },
     /// A command for a session.
     Session {
         /// The session's tunnel.
         tunnel: TunnelId,
         session: SessionId,
-        order: SessionCommand,
+        command: SessionCommand,
     },
     /// Panic, to test that the panic is contained. The request is refused unless the process was started for fault
     /// injection.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_cluster::records::{SessionRow, TunnelRow};
-use holdfast_cluster::{Life, Table};
+use holdfast_cluster::{Generation, Table};
 use holdfast_lns::tunnel::ExtensionLists;
 use holdfast_protocol::{SessionId, TunnelId};
 
@@ -17,7 +17,7 @@ pub struct TunnelSnapshot {
     /// The optional, tagged values (extensions) that the table stores with the tunnel and with each session.
     pub extensions: ExtensionLists,
     /// The generation (a fencing token) under which the table now accepts changes.
-    pub life: Life,
+    pub generation: Generation,
     /// Session IDs that must not be reused yet, each with the time of its release on the table's replicated
     /// clock.
     pub resting: Vec<(SessionId, u64)>,
@@ -32,13 +32,13 @@ impl TunnelSnapshot {
         // Prefetch the reference counts: these cache misses overlap, whereas those of the clones below would
         // not.
         found.sessions().for_each(|(_, row)| _ = std::hint::black_box(Arc::strong_count(row)));
-        let lists = found.extended_sessions().map(|(id, _, list)| (Some(id), list));
+        let lists = found.sessions_with_extensions().map(|(id, _, list)| (Some(id), list));
         let lists = lists.chain([(None, found.extensions())]).filter(|(_, list)| !list.is_empty());
         Some(Self {
             extensions: lists.map(|(id, list)| (id, list.clone())).collect(),
             row: found.row().clone(),
             sessions: found.sessions().map(|(_, row)| row.clone()).collect(),
-            life: table.current_life(found.row()),
+            generation: table.current_generation(found.row()),
             resting: found.resting_sessions().collect(),
             replaced: found.replaced_sessions().collect(),
         })

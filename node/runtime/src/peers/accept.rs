@@ -135,7 +135,7 @@ impl Acceptor {
         };
         let (certified, shown) = stream::peer_identity(tls.get_ref().1)?;
         let hello = stream::read_hello(&mut tls, &certified).await?;
-        if let Err(refusal) = self.shared.check_generation(&hello, &*self.events) {
+        if let Err(refusal) = self.shared.check_lineage(&hello, &*self.events) {
             // Send our Hello anyway, so that the peer exits if it belongs to the older generation.
             stream::write_hello(&mut tls, &self.shared.hello.load_full()).await?;
             return Err(refusal.into());
@@ -243,10 +243,10 @@ impl Acceptor {
     /// Applies the frame and returns `true` if it lists revoked certificates. The transport handles such
     /// frames itself.
     fn handle_revocations(&self, frame: &Frame) -> bool {
-        let Frame::Order(order) = frame else {
+        let Frame::Message(message) = frame else {
             return false;
         };
-        let Some(revocations) = revocation::decode(order) else {
+        let Some(revocations) = revocation::decode(message) else {
             return false;
         };
         let shared = self.shared.clone();
@@ -285,7 +285,7 @@ impl Acceptor {
                     Err(error) => return ConnectionRefusal::Protocol(error.to_string()).into(),
                 },
                 Ok(DecodedFrame::Frame(frame)) => {
-                    let may_be_report = matches!(frame, Frame::Order(_) | Frame::Counters(_));
+                    let may_be_report = matches!(frame, Frame::Message(_) | Frame::Counters(_));
                     if !self.handle_revocations(&frame) {
                         self.events.on_frame(node, frame);
                     }

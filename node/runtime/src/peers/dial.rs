@@ -147,7 +147,7 @@ impl Dialler {
             Err(ConnectionError::Closed) => Err(ConnectionError::RefusedByPeer),
             result => result,
         }?;
-        self.shared.check_generation(&hello, &*self.events)?;
+        self.shared.check_lineage(&hello, &*self.events)?;
         Ok((tls, hello, Encryptor::new(sealer), shown))
     }
 

@@ -18,7 +18,7 @@ pub enum Frame {
     /// A LAC's datagram, relayed to the node that owns its tunnel.
     Relay(RelayedControlMessage),
     /// A command or report outside the Raft log. The payload is opaque here.
-    Order(Vec<u8>),
+    Message(Vec<u8>),
     /// Traffic counters; opaque here.
     Counters(Vec<u8>),
     /// A subscriber packet that only the session's owner can process, for example because of MPPE or sequence
@@ -100,7 +100,7 @@ impl Frame {
             Self::Raft(octets) if octets.len() > LONG_OCTETS_MIN => return Ok(EncodedFrame::Long(octets)),
             Self::Raft(octets) => Kind::Raft(octets),
             Self::Relay(relay) => Kind::Relay(relay.into()),
-            Self::Order(octets) => Kind::Order(octets),
+            Self::Message(octets) => Kind::Message(octets),
             Self::Counters(octets) => Kind::Counters(octets),
             Self::Probe(octets) => Kind::Probe(octets),
             Self::Passed(TcpForwardedPacket { tunnel, packet }) => {
@@ -188,7 +188,7 @@ pub(super) fn decode(octets: &[u8]) -> Result<DecodedFrame, FrameError> {
         Some(Kind::Raft(octets)) => DecodedFrame::Frame(Frame::Raft(octets)),
         Some(Kind::Relay(relay)) => DecodedFrame::Frame(Frame::Relay(relay.try_into()?)),
         Some(Kind::RaftPart(part)) => DecodedFrame::Part(part.octets, part.last),
-        Some(Kind::Order(octets)) => DecodedFrame::Frame(Frame::Order(octets)),
+        Some(Kind::Message(octets)) => DecodedFrame::Frame(Frame::Message(octets)),
         Some(Kind::Counters(octets)) => DecodedFrame::Frame(Frame::Counters(octets)),
         Some(Kind::Probe(octets)) => DecodedFrame::Frame(Frame::Probe(octets)),
         Some(Kind::Passed(proto::Passed { tunnel, packet })) => {
@@ -260,7 +260,7 @@ impl From<Hello> for proto::Hello {
             newest_version: hello.newest_version,
             configuration: hello.configuration,
             boot: hello.boot,
-            generation: hello.lineage.generation,
+            recovery_id: hello.lineage.recovery_id,
             fresh: hello.lineage.fresh,
             group: hello.past.group.into_iter().map(NodeId::get).collect(),
             known: hello.past.known.into_iter().map(NodeId::get).collect(),
@@ -279,7 +279,7 @@ impl From<proto::Hello> for Hello {
             newest_version: hello.newest_version,
             configuration: hello.configuration,
             boot: hello.boot,
-            lineage: Lineage { generation: hello.generation, fresh: hello.fresh },
+            lineage: Lineage { recovery_id: hello.recovery_id, fresh: hello.fresh },
             past: StoredMembership {
                 group: NodeId::each(hello.group),
                 known: NodeId::each(hello.known),

@@ -216,10 +216,10 @@ impl PeersHandle {
         true
     }
 
-    /// Sends a `Frame::Order` to all connected members, except those whose queue is full.
-    pub fn order_all(&self, order: &[u8]) {
+    /// Sends a `Frame::Message` to all connected members, except those whose queue is full.
+    pub fn broadcast(&self, message: &[u8]) {
         for node in self.connected() {
-            self.send(node, Frame::Order(order.to_vec()));
+            self.send(node, Frame::Message(message.to_vec()));
         }
     }
 
@@ -498,7 +498,7 @@ impl TransportState {
 
     /// Checks that the peer belongs to this node's generation of the cluster; each recovery from a lost
     /// quorum begins a new one. Notifies `events` if the cluster was recovered without this node.
-    pub(super) fn check_generation(
+    pub(super) fn check_lineage(
         &self,
         theirs: &Hello,
         events: &dyn PeerEventHandler,
@@ -510,10 +510,7 @@ impl TransportState {
         if ours.is_superseded_by(theirs.lineage) {
             events.on_superseded(theirs.node);
         }
-        Err(ConnectionRefusal::Generation {
-            node: theirs.node,
-            earlier: theirs.lineage.is_superseded_by(ours),
-        })
+        Err(ConnectionRefusal::Lineage { node: theirs.node, earlier: theirs.lineage.is_superseded_by(ours) })
     }
 }
 
@@ -611,8 +608,8 @@ impl MemberConnection {
 
     /// Sends a list of revoked certificates to the member.
     pub(super) fn send_revocations(&self, revocations: &[Revocation]) {
-        if let Ok(EncodedFrame::Frame(order)) = Frame::Order(revocation::encode(revocations)).encode() {
-            self.push(order);
+        if let Ok(EncodedFrame::Frame(message)) = Frame::Message(revocation::encode(revocations)).encode() {
+            self.push(message);
         }
     }
 

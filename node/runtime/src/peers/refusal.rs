@@ -60,14 +60,14 @@ pub(super) enum ConnectionRefusal {
     OtherNode { wanted: NodeId, found: NodeId },
     /// The cluster was recovered from one node, and only one side of this connection belongs to the new
     /// generation.
-    #[error("{}", generation_text(*.node, *.earlier))]
-    Generation { node: NodeId, earlier: bool },
+    #[error("{}", lineage_text(*.node, *.earlier))]
+    Lineage { node: NodeId, earlier: bool },
     /// The peer violated the protocol.
     #[error("{0}")]
     Protocol(String),
 }
 
-fn generation_text(node: NodeId, earlier: bool) -> String {
+fn lineage_text(node: NodeId, earlier: bool) -> String {
     if earlier {
         format!(
             "node {node} has data from before the cluster was recovered and must not keep running; restart it \
@@ -88,7 +88,7 @@ impl ConnectionRefusal {
             | Self::OtherNode { .. }
             | Self::Duplicate { .. }
             | Self::WrongAddress { .. } => Counter::PeersRefusedNode,
-            Self::Generation { .. } => Counter::PeersRefusedCluster,
+            Self::Lineage { .. } => Counter::PeersRefusedCluster,
             Self::Protocol(_) => Counter::PeersRefusedProtocol,
         }
     }

@@ -1,4 +1,4 @@
-//! The table of all messages that members send in a `Frame::Order`. The first byte tells them apart, and a member
+//! The table of all messages that members send in a `Frame::Message`. The first byte tells them apart, and a member
 //! ignores those that it does not know. A new message is a row of `topics`.
 //!
 //! The row of a report says what happens when a member stops sending it, dies or is removed.
@@ -18,7 +18,7 @@ macro_rules! messages {
         impl Topic {
             pub(crate) const COUNT: usize = [$($byte),*].len();
 
-            /// Prefixes a message with the topic's tag, to form the payload of a `Frame::Order`.
+            /// Prefixes a message with the topic's tag, to form the payload of a `Frame::Message`.
             pub fn encode(self, message: &[u8]) -> Vec<u8> {
                 [&[match self { $(Self::$topic => $byte,)* }; TOPIC_TAG_BYTES], message].concat()
             }

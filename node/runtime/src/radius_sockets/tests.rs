@@ -41,7 +41,7 @@ fn send_request(radius: &RadiusHandle, token: u64, timeout: Duration) -> Receive
         groups: vec!["main".into()],
         purpose: AuthOrAccounting::Accounting,
         content: RequestContent::accounting(packet),
-        patience: timeout,
+        timeout,
         wanted: None,
         lac: None,
     };

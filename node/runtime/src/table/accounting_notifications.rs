@@ -51,7 +51,7 @@ impl AccountingSchedule {
                 schedule_session(&mut self.interims(), table.now_ms(), (*tunnel, *session), row)
             }
             Effect::SessionRemoved { tunnel, session, .. } => self.interims().remove((*tunnel, *session)),
-            Effect::AccountingOwed { sequence } => {
+            Effect::RecordQueued { sequence } => {
                 self.record_stop(table, *sequence);
                 self.processed_before.store(sequence + 1, Relaxed);
                 self.changed.notify_one();
@@ -67,7 +67,7 @@ impl AccountingSchedule {
     }
 
     fn record_stop(&self, table: &Table, sequence: u64) {
-        let record = table.owed(sequence);
+        let record = table.pending_record(sequence);
         let Some(record) = record.filter(|record| record.kind == AccountingKind::Stop) else {
             return;
         };
@@ -89,7 +89,7 @@ impl AccountingSchedule {
 
     /// Derives the schedule from the table.
     pub fn rebuild(&self, table: &Table) {
-        self.processed_before.store(table.next_owed(), Relaxed);
+        self.processed_before.store(table.next_record(), Relaxed);
         let mut interims = self.interims();
         let before = std::mem::take(&mut *interims);
         interims.set_default(self.interval_s.load(Relaxed));

@@ -13,15 +13,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use holdfast_cluster::commands::ExtendedCommand;
-use holdfast_cluster::commands::extended_command::Kind;
+use holdfast_cluster::commands::Command;
+use holdfast_cluster::commands::command::Kind;
 use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::limits::SESSIONS_MAX;
 use holdfast_cluster::records::{Reason, SessionRow, Vrf, Why};
-use holdfast_cluster::replica::ExtendedOutput;
 use holdfast_cluster::replica::{Output, ProposeError, Replica, ReplicaError};
 use holdfast_cluster::table::Ownership;
-use holdfast_cluster::{Effect, Epoch, NodeId, Verdict, panics};
+use holdfast_cluster::{ApplyResult, Effect, Epoch, NodeId, panics};
 use holdfast_lns::reason;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -155,7 +154,7 @@ impl TableEngine {
         match request {
             TableRequest::Query(query) => defer(Some(query)),
             TableRequest::Stop => defer(None),
-            TableRequest::ProposeExtended(reply, command) => self.propose(reply, *command),
+            TableRequest::Propose(reply, command) => self.propose(reply, *command),
             TableRequest::Steer(steer) => steer(&mut self.replica),
             TableRequest::Filters(filters) => self.forwarding.set_filters(filters),
             TableRequest::FollowRenames => self.forwarding.follow_renames(),
@@ -165,7 +164,7 @@ impl TableEngine {
     }
 
     /// Proposes a command. Its result goes to `reply`.
-    pub fn propose(&mut self, reply: ProposalReplyTarget, mut command: ExtendedCommand) {
+    pub fn propose(&mut self, reply: ProposalReplyTarget, mut command: Command) {
         if is_planted(Bug::RevisionUnchecked)
             && let (ProposalReplyTarget::Change { tunnel, .. }, Some(Kind::ChangeTunnel(change))) =
                 (&reply, &mut command.kind)
@@ -175,7 +174,7 @@ impl TableEngine {
         }
         let token = self.next_token;
         self.next_token += 1;
-        match self.replica.propose_extended(token, command) {
+        match self.replica.propose(token, command) {
             Ok(()) => {
                 self.replies.insert(token, reply);
             }
@@ -191,7 +190,7 @@ impl TableEngine {
     /// An entry cannot be applied. The node must stop.
     pub fn step(&mut self, now: Duration) -> Result<EngineStepResult, ReplicaError> {
         self.start_sequencing();
-        if let Some(ExtendedOutput { output, extensions, .. }) = self.replica.poll_extended_output() {
+        if let Some((output, extensions)) = self.replica.poll_output_and_extensions() {
             self.on_output(now, &output, &extensions);
             return Ok(EngineStepResult::Output(output));
         }
@@ -277,7 +276,7 @@ impl TableEngine {
                 self.on_effect(now, effect, list);
                 panics::note_done();
             }
-            Output::Verdict { token, verdict } => self.on_proposal_result(*token, verdict),
+            Output::Applied { token, result } => self.on_proposal_result(*token, result),
             Output::Unanswered { token } => {
                 if let Some(reply) = self.replies.remove(token) {
                     self.on_proposal_dropped(reply);
@@ -311,7 +310,7 @@ impl TableEngine {
         self.published.applied.store(self.replica.table().applied(), Relaxed);
         self.published.committed.store(self.replica.commit_index(), Relaxed);
         self.published.version.store(self.replica.table().version(), Relaxed);
-        self.published.is_recovered.store(self.replica.table().generation() != 0, Relaxed);
+        self.published.is_recovered.store(self.replica.table().recovery_id() != 0, Relaxed);
         self.published.set_time(self.replica.table());
         let uncounted =
             self.replica.messages_dropped().saturating_sub(self.metrics.get(Counter::RaftDropped));
@@ -342,7 +341,7 @@ impl TableEngine {
         self.note_stop_time(effect);
         self.published.accounting.pending_stops.apply_effect(self.replica.table(), effect);
         let created = self.created_tunnel(effect);
-        self.forwarding.apply_extended(now, effect, list, self.replica.table());
+        self.forwarding.apply(now, effect, list, self.replica.table());
         // Start the actor here, and not on the proposal's result, which never arrives if the commit outlasts
         // the replica's timeout.
         if let Some(tunnel) = created.filter(|_| self.published.restores_enabled.load(Relaxed)) {
@@ -431,7 +430,8 @@ impl TableEngine {
         // After a snapshot, the epoch (the group's count of ownership changes) may be unchanged. The table
         // would then still accept the stopped actors' proposals, and the new actors would treat the results
         // as their own. `Reclaim` prevents that by giving each tunnel a new generation.
-        let is_epoch_used = self.published.own_epoch(group) == Some(epoch) && !is_planted(Bug::LifeReused);
+        let is_epoch_used =
+            self.published.own_epoch(group) == Some(epoch) && !is_planted(Bug::GenerationReused);
         self.published.set_owner(group, owner, epoch);
         self.forwarding.set_anchor(group, ours && self.numbers);
         if !self.published.restores_enabled.load(Relaxed) {
@@ -466,7 +466,7 @@ impl TableEngine {
                 tracing::info!(target: LOG_TARGET, %stale, "the LAC has restarted; dropping its stale tunnel");
                 self.metrics.count(Counter::TunnelsReplaced);
                 self.shard_of(stale)
-                    .send(ShardInput::Tunnel { tunnel: stale, order: TunnelCommand::Abandon });
+                    .send(ShardInput::Tunnel { tunnel: stale, command: TunnelCommand::Abandon });
             }
         }
     }
@@ -506,34 +506,34 @@ impl TableEngine {
         self.decided_assigns.push((from, self.replica.table().applied()));
     }
 
-    fn on_proposal_result(&mut self, token: u64, verdict: &Verdict) {
+    fn on_proposal_result(&mut self, token: u64, result: &ApplyResult) {
         let Some(reply) = self.replies.remove(&token) else {
             return;
         };
-        if !verdict.is_accepted() {
+        if !result.is_accepted() {
             self.metrics.count(Counter::ProposalsRefused);
             if self.replica.table().session_count() >= SESSIONS_MAX {
                 self.metrics.hit(Limit::TableEntries);
             }
         }
-        let refusal = match verdict {
-            Verdict::Accepted { .. } => None,
-            Verdict::Refused(_) if is_planted(Bug::RefusalIgnored) => None,
-            Verdict::Refused(refusal) => Some(refusal.clone()),
+        let refusal = match result {
+            ApplyResult::Accepted { .. } => None,
+            ApplyResult::Refused(_) if is_planted(Bug::RefusalIgnored) => None,
+            ApplyResult::Refused(refusal) => Some(refusal.clone()),
         };
         let (tunnel, input) = match reply {
             ProposalReplyTarget::Waiter(waiter) => {
                 // The caller may have stopped waiting.
-                let _ = waiter.send(verdict.clone());
+                let _ = waiter.send(result.clone());
                 return;
             }
             ProposalReplyTarget::Assign(from) => return self.on_assign_decided(from),
             ProposalReplyTarget::Nobody => return,
-            ProposalReplyTarget::Change { tunnel, life, revision } => {
-                (tunnel, ShardInput::ChangeVerdict { tunnel, life, revision, refusal })
+            ProposalReplyTarget::Change { tunnel, generation, revision } => {
+                (tunnel, ShardInput::ChangeResult { tunnel, generation, revision, refusal })
             }
             ProposalReplyTarget::Removal { tunnel } => {
-                (tunnel, ShardInput::RemovalVerdict { tunnel, refusal })
+                (tunnel, ShardInput::RemovalResult { tunnel, refusal })
             }
             ProposalReplyTarget::Birth { tunnel, key } => {
                 if let Some(key) = key {

@@ -218,13 +218,7 @@ impl ForwardingUpdater {
     }
 
     /// Applies one change of the table. `list` has the extensions of the changed row.
-    pub(super) fn apply_extended(
-        &mut self,
-        now: Duration,
-        effect: &Effect,
-        list: &Extensions,
-        table: &Table,
-    ) {
+    pub(super) fn apply(&mut self, now: Duration, effect: &Effect, list: &Extensions, table: &Table) {
         (self.now, self.applied) = (now, table.applied());
         match effect {
             Effect::TunnelChanged { tunnel, row } => self.prepare_tunnel(*tunnel, row, list, table),
@@ -232,14 +226,14 @@ impl ForwardingUpdater {
                 self.prepare_session((*tunnel, *session), row, list);
                 return self.put_session((*tunnel, *session), row, list);
             }
-            Effect::AccountingOwed { sequence } => self.directory.nas().put_record(table, *sequence),
+            Effect::RecordQueued { sequence } => self.directory.nas().put_record(table, *sequence),
             _ => {}
         }
-        self.apply(now, effect, table.applied());
+        self.apply_to_indexes(now, effect, table.applied());
     }
 
     /// Applies a change that leaves the extensions as they are. `applied` is the table's applied log index.
-    pub fn apply(&mut self, now: Duration, effect: &Effect, applied: u64) {
+    fn apply_to_indexes(&mut self, now: Duration, effect: &Effect, applied: u64) {
         (self.now, self.applied) = (now, applied);
         match effect {
             Effect::TunnelChanged { tunnel, row } if self.directory.is_unchanged(*tunnel, row) => {
@@ -258,7 +252,7 @@ impl ForwardingUpdater {
                 if let Some((caller, _)) = SessionKind::of(row).caller() {
                     self.directory.passes().remove((*tunnel, *session), row);
                     if self.directory.remove_outbound_leg(caller, (*tunnel, *session)) {
-                        self.dataplane.update(TableUpdate::Onward(caller, None));
+                        self.dataplane.update(TableUpdate::OtherLeg(caller, None));
                     }
                 }
             }
@@ -267,7 +261,7 @@ impl ForwardingUpdater {
                 self.directory.circuits().note_change();
             }
             Effect::SessionReplaced { .. }
-            | Effect::AccountingOwed { .. }
+            | Effect::RecordQueued { .. }
             | Effect::AccountingLost { .. }
             | Effect::TableReplaced => {}
         }

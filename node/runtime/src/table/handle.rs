@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, unbounded};
 use holdfast_aaa::Filters;
-use holdfast_cluster::commands::{Command, ExtendedCommand, Take};
+use holdfast_cluster::commands::{Command, Take};
 use holdfast_cluster::replica::Replica;
-use holdfast_cluster::{Life, NodeId, Refusal, Table, Verdict};
+use holdfast_cluster::{ApplyResult, Generation, NodeId, Refusal, Table};
 use holdfast_lns::admission::sccrq_duplicates::PeerAddressAndTunnelId;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
@@ -37,7 +37,7 @@ pub enum ProposalReplyTarget {
     Change {
         tunnel: TunnelId,
         /// The generation of the actor that proposed the change. Each restart of the actor begins a new one.
-        life: Life,
+        generation: Generation,
         /// The revision that was proposed.
         revision: u64,
     },
@@ -52,7 +52,7 @@ pub enum ProposalReplyTarget {
     /// To the failure detector: the answer to the reassignment of this member's groups.
     Assign(NodeId),
     /// To a caller that awaits the result.
-    Waiter(oneshot::Sender<Verdict>),
+    Waiter(oneshot::Sender<ApplyResult>),
     /// The result is discarded.
     Nobody,
 }
@@ -65,8 +65,8 @@ pub(crate) type ReplicaOperation = Box<dyn FnOnce(&mut Replica) + Send>;
 
 /// An input of the [`crate::table::engine::TableEngine`].
 pub enum TableRequest {
-    /// See [`TableHandle::propose_extended`].
-    ProposeExtended(ProposalReplyTarget, Box<ExtendedCommand>),
+    /// See [`TableHandle::propose`].
+    Propose(ProposalReplyTarget, Box<Command>),
     /// See [`TableHandle::query`].
     Query(TableQuery),
     /// See [`TableHandle::steer`].
@@ -97,7 +97,7 @@ pub struct TableHandle {
 impl std::fmt::Debug for TableRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::ProposeExtended(reply, _) => f.debug_tuple("Propose").field(reply).finish(),
+            Self::Propose(reply, _) => f.debug_tuple("Propose").field(reply).finish(),
             Self::Query(_) => f.write_str("Query"),
             Self::Steer(_) => f.write_str("Steer"),
             Self::Filters(filters) => f.debug_tuple("Filters").field(filters).finish(),
@@ -126,21 +126,16 @@ impl TableHandle {
     /// Proposes a command. Returns `false` if the queue is full. The proposal is then lost, as it can be in a cluster,
     /// and the proposer repeats it.
     pub fn propose(&self, reply: ProposalReplyTarget, command: impl Into<Command>) -> bool {
-        self.propose_extended(reply, command.into().into())
-    }
-
-    /// Like [`Self::propose`], for a command of any table version.
-    pub fn propose_extended(&self, reply: ProposalReplyTarget, command: ExtendedCommand) -> bool {
-        let is_queued = self.queue_proposal(reply, command);
+        let is_queued = self.queue_proposal(reply, command.into());
         self.wake();
         is_queued
     }
 
-    /// Like [`Self::propose_extended`], but a sleeping table thread continues to sleep until [`Self::wake`] or its next
+    /// Like [`Self::propose`], but a sleeping table thread continues to sleep until [`Self::wake`] or its next
     /// tick. Several proposals then share one sync of the log.
-    pub fn queue_proposal(&self, reply: ProposalReplyTarget, command: ExtendedCommand) -> bool {
+    pub fn queue_proposal(&self, reply: ProposalReplyTarget, command: Command) -> bool {
         self.metrics.count(Counter::Proposals);
-        let taken = self.queue(TableRequest::ProposeExtended(reply, Box::new(command)));
+        let taken = self.queue(TableRequest::Propose(reply, Box::new(command)));
         if !taken {
             self.metrics.count(Counter::ProposalsDropped);
         }
@@ -334,17 +329,17 @@ pub fn take_command(table: &Table, node: NodeId, in_cluster: bool) -> Take {
 /// A [`take_command`] that has no result after this time is repeated.
 pub const TAKE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Returns whether a [`take_command`] has succeeded, or else must be repeated. `verdict` is `None` if the
+/// Returns whether a [`take_command`] has succeeded, or else must be repeated. `result` is `None` if the
 /// proposal was lost in transit or in a leader change.
 ///
 /// # Errors
 /// The process cannot start.
-pub fn is_taken(verdict: Option<Verdict>) -> Result<bool, Refusal> {
-    match verdict {
-        Some(Verdict::Accepted { .. }) => Ok(true),
+pub fn is_taken(result: Option<ApplyResult>) -> Result<bool, Refusal> {
+    match result {
+        Some(ApplyResult::Accepted { .. }) => Ok(true),
         // A stale incarnation comes from a local copy of the table that was out of date.
-        Some(Verdict::Refused(Refusal::StaleIncarnation { .. })) | None => Ok(false),
-        Some(Verdict::Refused(refusal)) => Err(refusal),
+        Some(ApplyResult::Refused(Refusal::StaleIncarnation { .. })) | None => Ok(false),
+        Some(ApplyResult::Refused(refusal)) => Err(refusal),
     }
 }
 
@@ -378,12 +373,12 @@ mod tests {
     #[test]
     fn queued_proposal_wakes_no_thread_and_stays_ahead_of_a_query() {
         let (table, end) = channel(NodeId::new(1), Arc::default());
-        table.queue_proposal(ProposalReplyTarget::Nobody, ExtendedCommand::default());
+        table.queue_proposal(ProposalReplyTarget::Nobody, Command::default());
         assert!(!*end.signal.lock());
         table.query(|_| ());
         assert!(*end.signal.lock());
         end.wait(Duration::MAX);
         assert!(!*end.signal.lock());
-        assert_matches!(end.poll_request(), Some(TableRequest::ProposeExtended(..)));
+        assert_matches!(end.poll_request(), Some(TableRequest::Propose(..)));
     }
 }

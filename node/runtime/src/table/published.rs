@@ -43,7 +43,7 @@ pub struct PublishedTableState {
     pub(crate) snapshot_bytes: AtomicU64,
     pub(crate) caught_up: AtomicBool,
     pub(crate) incarnation: AtomicU64,
-    generation: AtomicU64,
+    recovery_id: AtomicU64,
     pub(crate) stopped: AtomicBool,
     failure: OnceLock<TableFailure>,
     is_frozen: AtomicBool,
@@ -88,7 +88,7 @@ impl PublishedTableState {
             snapshot_bytes: AtomicU64::new(0),
             caught_up: AtomicBool::new(false),
             incarnation: AtomicU64::new(0),
-            generation: AtomicU64::new(0),
+            recovery_id: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
             failure: OnceLock::new(),
             is_frozen: AtomicBool::new(false),
@@ -143,13 +143,13 @@ impl PublishedTableState {
 
     /// Sets the cluster generation in which this process got its incarnation. Each recovery from a lost
     /// quorum begins a new generation.
-    pub fn set_generation(&self, generation: u64) {
-        self.generation.store(generation, Relaxed);
+    pub fn set_recovery_id(&self, recovery_id: u64) {
+        self.recovery_id.store(recovery_id, Relaxed);
     }
 
-    /// See [`Self::set_generation`].
-    pub fn generation(&self) -> u64 {
-        self.generation.load(Relaxed)
+    /// See [`Self::set_recovery_id`].
+    pub fn recovery_id(&self) -> u64 {
+        self.recovery_id.load(Relaxed)
     }
 
     /// The table's clocks, together with this node's.

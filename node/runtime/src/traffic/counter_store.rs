@@ -24,7 +24,7 @@ use prost::Message;
 
 use super::tally::{ProcessIncarnation, ProcessTraffic, SessionTrafficByProcess, total};
 use super::{TrafficTotals, counter_files, file_format};
-use crate::peers::proto::{Counters, SessionCounters, SessionTally, Way};
+use crate::peers::proto::{Counters, PathMtu, SessionCounters, SessionTally};
 
 /// Other members can add sessions up to this total. Ended sessions stay until a sweep, so a mass redial needs
 /// twice the table's size.
@@ -121,7 +121,7 @@ impl CounterStore {
     pub(super) fn merge_report(&self, node: NodeId, report: Counters) -> ReportOutcome {
         let (admits, mut refused) = (self.admission(), 0);
         let closed_before = report.closed_before;
-        self.store_path_mtus(node, &report.ways);
+        self.store_path_mtus(node, &report.path_mtus);
         for session in report.sessions {
             let totals = TrafficTotals {
                 rx_packets: session.rx_packets,
@@ -160,7 +160,7 @@ impl CounterStore {
         move |id| is_valid_id(id) && (fits || self.known.contains_key(id))
     }
 
-    fn store_path_mtus(&self, node: NodeId, mtus: &[Way]) {
+    fn store_path_mtus(&self, node: NodeId, mtus: &[PathMtu]) {
         if mtus.is_empty() {
             return;
         }
@@ -177,7 +177,7 @@ impl CounterStore {
     }
 
     /// Returns the path MTU in bytes from `node` to a LAC, if that node has reported it.
-    pub fn way(&self, node: NodeId, lac: IpAddr) -> Option<u16> {
+    pub fn path_mtu_of(&self, node: NodeId, lac: IpAddr) -> Option<u16> {
         let mtus = self.mtus.lock();
         mtus.get(&(node, lac)).copied()
     }
@@ -392,7 +392,7 @@ pub fn encode_closing<'a>(
             unix_ms,
             // The counters are final only once the last frame has arrived.
             closed_before: if counters.peek().is_none() { closed_before } else { 0 },
-            ways: Vec::new(),
+            path_mtus: Vec::new(),
         };
         frames.push(report.encode_to_vec());
     }
@@ -406,9 +406,9 @@ pub(crate) fn encode_path_mtus(unix: Duration, mtus: impl IntoIterator<Item = (I
         IpAddr::V6(lac) => lac.octets().to_vec(),
     };
     let mtus =
-        mtus.into_iter().take(PATH_MTUS_MAX).map(|(lac, mtu)| Way { lac: octets(lac), mtu: mtu.into() });
+        mtus.into_iter().take(PATH_MTUS_MAX).map(|(lac, mtu)| PathMtu { lac: octets(lac), mtu: mtu.into() });
     let report = Counters {
-        ways: mtus.collect(),
+        path_mtus: mtus.collect(),
         unix_ms: u64::try_from(unix.as_millis()).unwrap_or(u64::MAX),
         ..Counters::default()
     };
@@ -510,7 +510,7 @@ mod tests {
             reports.take(NodeId::new(2), &encode(NOW, std::iter::empty())[0]).is_some(),
             "a report without path MTUs is valid"
         );
-        let reported = |lac| [2, 3].map(|node| reports.way(NodeId::new(node), lac));
+        let reported = |lac| [2, 3].map(|node| reports.path_mtu_of(NodeId::new(node), lac));
         assert_eq!([four, six].map(reported), [[Some(1500), Some(9000)], [Some(1480), None]]);
         assert!(reports.take(NodeId::new(2), &encode_path_mtus(NOW, [(other, 1400)])).is_some());
         assert_eq!([four, other].map(reported), [[None, Some(9000)], [Some(1400), None]]);

@@ -44,7 +44,7 @@ pub(super) fn write(text: &mut String, key: impl Display, parts: &[ProcessTraffi
     for (at, part) in
         parts.iter().enumerate().filter(|(_, part)| part.incarnation != ProcessIncarnation::UNKNOWN)
     {
-        append(text, format_args!(" {} {}", part.incarnation.generation, part.incarnation.number));
+        append(text, format_args!(" {} {}", part.incarnation.recovery_id, part.incarnation.number));
         append_totals(text, part.base);
         if at + 1 < parts.len() {
             append_totals(text, part.counted);
@@ -60,9 +60,11 @@ pub(super) fn read_parts<'a>(
 ) -> Option<Vec<ProcessTraffic>> {
     let (mut words, mut parts) = (words.peekable(), Vec::new());
     let totals = read_totals(&mut words)?;
-    while let Some(generation) = words.next() {
-        let incarnation =
-            ProcessIncarnation { generation: generation.parse().ok()?, number: words.next()?.parse().ok()? };
+    while let Some(recovery_id) = words.next() {
+        let incarnation = ProcessIncarnation {
+            recovery_id: recovery_id.parse().ok()?,
+            number: words.next()?.parse().ok()?,
+        };
         let base = read_totals(&mut words)?;
         let counted = match words.peek() {
             Some(_) => read_totals(&mut words)?,
@@ -98,8 +100,8 @@ mod tests {
         let parts = read_parts(NodeId::new(1), line.split(' ')).expect("a valid line");
         let numbers = |of: TrafficTotals| [of.rx_packets, of.rx_octets, of.tx_packets, of.tx_octets];
         let values = |part: &ProcessTraffic| {
-            let ProcessIncarnation { generation, number } = part.incarnation;
-            (generation, number, numbers(part.base), numbers(part.counted))
+            let ProcessIncarnation { recovery_id, number } = part.incarnation;
+            (recovery_id, number, numbers(part.base), numbers(part.counted))
         };
         assert_eq!(values(&parts[0]), (0, 7, [0; 4], [1, 2, 3, 4]));
         assert_eq!(values(&parts[1]), (5, 6, [1, 2, 3, 4], [10, 20, 30, 40]));

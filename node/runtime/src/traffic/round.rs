@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Table;
 use holdfast_cluster::records::AccountingKind;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 
 use super::exchange::CounterExchange;
 use super::{CounterStore, TotalsBySession};
@@ -41,6 +41,6 @@ impl CheckpointRoundState {
 }
 
 /// The Stop records without final counters. A round counts their sessions beside the live ones.
-pub fn open_stops(table: &Table) -> impl Iterator<Item = &Arc<Owed>> {
+pub fn open_stops(table: &Table) -> impl Iterator<Item = &Arc<PendingRecord>> {
     table.outbox().filter(|record| record.kind == AccountingKind::Stop && record.traffic.is_none())
 }

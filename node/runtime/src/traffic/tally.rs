@@ -31,13 +31,13 @@ const PARTS_MAX: usize = 256;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProcessIncarnation {
     /// Rises with each recovery from a lost quorum, after which the table may hand out a `number` again.
-    pub generation: u64,
+    pub recovery_id: u64,
     pub number: u64,
 }
 
 impl ProcessIncarnation {
     /// Marks a total that may include any of the node's processes. It sorts last, so nothing is added to it.
-    pub const UNKNOWN: Self = Self { generation: u64::MAX, number: 0 };
+    pub const UNKNOWN: Self = Self { recovery_id: u64::MAX, number: 0 };
 }
 
 /// The traffic that one process has forwarded.
@@ -159,7 +159,7 @@ impl SessionTrafficByProcess {
         let mut bytes = Vec::with_capacity(32 * (1 + self.parts.len()));
         self.billed.encode(&mut bytes);
         for part in &self.parts {
-            for number in [part.node.get(), part.incarnation.generation, part.incarnation.number] {
+            for number in [part.node.get(), part.incarnation.recovery_id, part.incarnation.number] {
                 encode_varint(number, &mut bytes);
             }
             part.base.encode(&mut bytes);
@@ -175,7 +175,7 @@ impl SessionTrafficByProcess {
             let mut next = || decode_varint(&mut bytes).ok();
             parts.push(ProcessTraffic {
                 node: NodeId::new(next()?),
-                incarnation: ProcessIncarnation { generation: next()?, number: next()? },
+                incarnation: ProcessIncarnation { recovery_id: next()?, number: next()? },
                 base: TrafficTotals::decode(&mut bytes)?,
                 counted: TrafficTotals::decode(&mut bytes)?,
             });

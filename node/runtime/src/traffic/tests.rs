@@ -26,7 +26,7 @@ fn bytes(count: u64) -> TrafficTotals {
 }
 
 fn identity(node: u64, number: u64) -> (NodeId, ProcessIncarnation) {
-    (NodeId::new(node), ProcessIncarnation { generation: number / 3, number: number % 3 + 1 })
+    (NodeId::new(node), ProcessIncarnation { recovery_id: number / 3, number: number % 3 + 1 })
 }
 
 /// Returns every state that three nodes have had in a random history, and the traffic that they have

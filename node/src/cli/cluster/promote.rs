@@ -55,8 +55,8 @@ pub(crate) fn promote(args: &PromoteArgs) -> Result<(), CliError> {
     )))
 }
 
-fn send_command(node: &NodeArgs, order: ClusterOperation) -> Result<ClusterStatus, CliError> {
-    match request::request_reply(node, Request::Cluster { order })? {
+fn send_command(node: &NodeArgs, operation: ClusterOperation) -> Result<ClusterStatus, CliError> {
+    match request::request_reply(node, Request::Cluster { operation })? {
         Reply::Cluster(status) => Ok(*status),
         _ => Err(request::unexpected_reply()),
     }

@@ -98,9 +98,9 @@ pub(crate) fn recover(args: &RecoverArgs) -> Result<(), CliError> {
     let backup = recovery::back_up(&dir).map_err(|error| {
         CliError::Failure(format!("nothing was changed: cannot save a backup in {}: {error}", dir.display()))
     })?;
-    let generation = recovery::become_only_member(&config, survivor);
-    let generation = generation.map_err(|error| failure(&dir, &error))?;
-    show(args, &plan, Some((generation, &backup)))
+    let recovery_id = recovery::become_only_member(&config, survivor);
+    let recovery_id = recovery_id.map_err(|error| failure(&dir, &error))?;
+    show(args, &plan, Some((recovery_id, &backup)))
 }
 
 fn failure(dir: &Path, error: &dyn std::fmt::Display) -> CliError {
@@ -313,7 +313,7 @@ fn show(args: &RecoverArgs, plan: &RecoveryPlan, done: Option<(u64, &Path)>) -> 
             "sessions": plan.sessions,
             "ended_mppe_sessions": plan.ended_mppe_sessions,
             "recovered": done.is_some(),
-            "generation": done.map(|(generation, _)| generation),
+            "generation": done.map(|(recovery_id, _)| recovery_id),
             "backup": done.map(|(_, backup)| backup),
         }));
     }

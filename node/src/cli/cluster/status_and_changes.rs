@@ -18,15 +18,15 @@ pub(crate) fn status(node: &NodeArgs, format: ListFormat) -> Result<(), CliError
     if !format.csv {
         return send_command(node, show, format.json);
     }
-    let Reply::Cluster(status) = request_reply(node, Request::Cluster { order: show })? else {
+    let Reply::Cluster(status) = request_reply(node, Request::Cluster { operation: show })? else {
         return Err(unexpected_reply());
     };
     ListPrinter::new(format, "member", columns(), row).all(&status.nodes)
 }
 
 /// Sends a cluster command, and prints the resulting cluster status.
-pub(crate) fn send_command(node: &NodeArgs, order: ClusterOperation, json: bool) -> Result<(), CliError> {
-    send_request(node, Request::Cluster { order }, json)
+pub(crate) fn send_command(node: &NodeArgs, operation: ClusterOperation, json: bool) -> Result<(), CliError> {
+    send_request(node, Request::Cluster { operation }, json)
 }
 
 /// Sends any request whose reply is the cluster status, and prints that status.

@@ -73,8 +73,8 @@ pub(crate) fn wait(
 
 /// Requests the restart lock. Returns the reason why the node must wait, or `None` if it may stop.
 fn reason_to_wait(node: &NodeArgs) -> Result<Option<String>, CliError> {
-    let order = ClusterOperation::TakeTurn { node: NodeId::NONE };
-    match request::request_reply(node, Request::Cluster { order }) {
+    let operation = ClusterOperation::TakeTurn { node: NodeId::NONE };
+    match request::request_reply(node, Request::Cluster { operation }) {
         Err(CliError::Client(ClientError::Refused(error))) => {
             // Any other error comes from a standalone node, or from a node that serves no subscribers yet.
             Ok((error.code == ErrorCode::NotYet).then_some(error.message))

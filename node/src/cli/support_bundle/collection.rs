@@ -72,7 +72,7 @@ fn first_requests(personal: PersonalData) -> Vec<(&'static str, Request)> {
         (OWN_FACTS, facts_request(None, personal)),
         // A daemon of an older release has no facts, but a status.
         (STATUS_FILE, Request::Status { counters: true }),
-        (CLUSTER_FILE, Request::Cluster { order: ClusterOperation::Show }),
+        (CLUSTER_FILE, Request::Cluster { operation: ClusterOperation::Show }),
         (TIMELINE_FILE, Request::Timeline(whole_timeline())),
         ("problems.json", Request::Problems),
         ("lacs.json", Request::Lacs),

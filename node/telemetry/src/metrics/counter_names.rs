@@ -239,9 +239,9 @@ counters! {
     Unfit => "unfit_total",
         "Times that this node became unfit to own tunnels, because it lacked a filter, RADIUS servers or \
          their replies.";
-    WaysLost => "lac_ways_lost_total", "Times that this node lost its route to the LACs.";
-    CoreWaysLost => "core_ways_lost_total", "Times that this node lost its route to the core.";
-    WayLooksFailed => "lac_way_looks_failed_total",
+    RoutesLost => "lac_ways_lost_total", "Times that this node lost its route to the LACs.";
+    CoreRoutesLost => "core_ways_lost_total", "Times that this node lost its route to the core.";
+    RouteChecksFailed => "lac_way_looks_failed_total",
         "Failed kernel queries for the routes to the LACs; the previous result stays in effect.";
     RenewalsHeld => "sessions_renegotiations_held_total",
         "Configure-Requests on open links that were ignored because the subscriber renegotiated too often.";
@@ -305,12 +305,12 @@ counters! {
     PassedDropped => "passed_dropped_total",
         "Packets of sequenced sessions from another node that were dropped because the packet thread's queue \
          was full or the thread had not started.";
-    OrdersDropped => "orders_dropped_total", "Commands from other nodes dropped because the queue was full.";
+    CommandsDropped => "orders_dropped_total", "Commands from other nodes dropped because the queue was full.";
     MemberMessagesIgnored => "member_messages_ignored_total",
         "Messages from other members that this node cannot decode. They are expected only while a member runs a newer release.";
     SupportBundlesLimited => "support_bundles_limited_total",
         "Support bundles that lack files of this node, because they exceeded 3 MiB or 4 collections were running.";
-    OrdersLate => "orders_late_total",
+    CommandsLate => "orders_late_total",
         "Commands from other nodes dropped because they timed out in the queue.";
     ReportsRefused => "reports_refused_total",
         "Entries in other nodes' traffic reports that were ignored: invalid accounting session ID, or more \
@@ -340,7 +340,7 @@ counters! {
     DiskFull => "disk_full_total",
         "Times that the disk became full and the node had to use its reserved space.";
     SessionActorRestarts => "session_actor_restarts_total", "Session actors restarted after a panic.";
-    TunnelsNotBorn => "tunnels_not_born_total",
+    TunnelsNotRestored => "tunnels_not_born_total",
         "New tunnels that the session table rejected because the tunnel ID was taken or the tunnel already \
          existed; the LAC retries.";
     TunnelActorRestarts => "tunnel_actor_restarts_total", "Tunnel actors restarted after a panic.";

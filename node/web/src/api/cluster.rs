@@ -145,7 +145,7 @@ async fn change_cluster(
     audit: Audit,
     Body(change): Body<ClusterChange>,
 ) -> Result<Json<ClusterStatus>> {
-    let order = match (change.action, change.node.map(NodeId::new)) {
+    let operation = match (change.action, change.node.map(NodeId::new)) {
         (ClusterAction::Drain, Some(node)) => ClusterOperation::Drain { node },
         (ClusterAction::Undrain, Some(node)) => ClusterOperation::Undrain { node },
         (ClusterAction::Add, Some(node)) => ClusterOperation::Add { node },
@@ -158,7 +158,7 @@ async fn change_cluster(
             return Err(RequestFailure::bad_request("node is missing; set it to the ID of the member"));
         }
     };
-    Ok(Json(web.recorded(&audit, Request::Cluster { order }, web.backend().cluster(order)).await?))
+    Ok(Json(web.recorded(&audit, Request::Cluster { operation }, web.backend().cluster(operation)).await?))
 }
 
 /// Finalize an upgrade
@@ -197,8 +197,8 @@ async fn promote(
             "this is node {own}; send the request to node {node} itself"
         )));
     }
-    let order = ClusterOperation::Promote { force };
-    web.recorded(&audit, Request::Cluster { order }, web.backend().cluster(order)).await?;
+    let operation = ClusterOperation::Promote { force };
+    web.recorded(&audit, Request::Cluster { operation }, web.backend().cluster(operation)).await?;
     Ok(StatusCode::ACCEPTED)
 }
 

@@ -65,7 +65,7 @@ fn fuzz_tunnel(v3: Option<Transport>, datagram: &[u8]) {
                 assert!(!octets[frame].is_empty())
             }
             UplinkAction::Control { end, .. } => assert!(end <= octets.len()),
-            UplinkAction::Onward { frame, .. } | UplinkAction::Anchored { frame, .. } => {
+            UplinkAction::Switched { frame, .. } | UplinkAction::Anchored { frame, .. } => {
                 assert!(frame.end <= octets.len())
             }
             UplinkAction::Foreign { shard } => panic!("there is no shard {shard}"),
@@ -256,7 +256,7 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
         }));
     }
     let session = |number| (id(0x2002), SessionId::new(number).expect("not zero"));
-    table.apply(TableUpdate::Onward(session(0x4006), Some(session(0x4004))));
+    table.apply(TableUpdate::OtherLeg(session(0x4006), Some(session(0x4004))));
     table.apply(TableUpdate::Anchor(id(0x2002).group(), true));
     table
 }

@@ -2,7 +2,7 @@
 //! cause a panic, and the table must be unchanged by a snapshot and restore.
 
 use holdfast_cluster::Table;
-use holdfast_cluster::commands::ExtendedBatch;
+use holdfast_cluster::commands::CommandBatch;
 use holdfast_cluster::table::Restore;
 use prost::Message;
 
@@ -13,12 +13,12 @@ pub(super) fn run(input: &[u8]) {
     {
         snapshot_round_trip(&table);
     }
-    let Ok(batch) = ExtendedBatch::decode(input) else {
+    let Ok(batch) = CommandBatch::decode(input) else {
         return;
     };
     let (mut table, mut twin) = (Table::new(), Table::new());
-    let verdicts = table.apply_extended(1, batch.clone(), &mut Vec::new());
-    assert_eq!(verdicts, twin.apply_extended(1, batch, &mut Vec::new()));
+    let results = table.apply(1, batch.clone(), &mut Vec::new());
+    assert_eq!(results, twin.apply(1, batch, &mut Vec::new()));
     assert_eq!(table.digest(), twin.digest());
     snapshot_round_trip(&table);
 }

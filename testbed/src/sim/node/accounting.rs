@@ -68,7 +68,7 @@ impl AccountingState {
     }
 
     fn note_delay(&mut self, request: &Request) {
-        if let Request::Owed(record, _) = request {
+        if let Request::Pending(record, _) = request {
             self.delayed
                 .extend(record.session.user().and_then(user_number).map(|user| (record.sequence, user)));
         }
@@ -92,12 +92,12 @@ impl Process {
         let sender = &self.accounting.outbox.sender;
         // A server that has stopped answering gets only probes, so its silence delays the other records too.
         if sender.silent().next().is_some() {
-            let held = table.outbox().filter(|record| sender.owed(record.sequence).is_some());
+            let held = table.outbox().filter(|record| sender.pending_record(record.sequence).is_some());
             self.accounting.delayed.extend(
                 held.filter_map(|record| Some((record.sequence, user_number(record.session.user()?)?))),
             );
         }
-        self.accounting.delayed.retain(|sequence, _| table.owed(*sequence).is_some());
+        self.accounting.delayed.retain(|sequence, _| table.pending_record(*sequence).is_some());
         self.out.extend(self.accounting.delayed.values().copied().map(ProcessOutput::RadiusFault));
     }
 
@@ -137,10 +137,10 @@ impl Process {
     fn check_proposals(&mut self) {
         let (outbox, table) = (&mut self.accounting.outbox, self.runtime.table.replica().table());
         self.accounting.proposals.retain_mut(|(kind, sequences, proposal)| {
-            let Poll::Ready(verdict) = proposal.poll(self.now) else {
+            let Poll::Ready(result) = proposal.poll(self.now) else {
                 return true;
             };
-            let is_accepted = verdict.is_some_and(|verdict| verdict.is_accepted());
+            let is_accepted = result.is_some_and(|result| result.is_accepted());
             match kind {
                 ProposalKind::Acknowledge => outbox.sender.acknowledged(self.now, sequences, is_accepted),
                 ProposalKind::Finalize => {
@@ -163,7 +163,7 @@ impl Process {
             if !(is_received && is_answered) {
                 self.accounting.note_delay(&flight.request);
             }
-            if let Request::Owed(record, traffic) = flight.request
+            if let Request::Pending(record, traffic) = flight.request
                 && is_received
             {
                 self.fact(ObservedEvent::Accounted {

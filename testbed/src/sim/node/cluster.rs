@@ -113,9 +113,9 @@ impl ClusterView for SimulatedClusterView {
         true
     }
 
-    fn order_all(&self, order: &[u8]) {
+    fn broadcast(&self, message: &[u8]) {
         let ClusterState { others, frames, .. } = &mut *self.known();
-        frames.extend(others.iter().map(|to| (*to, Frame::Order(order.to_vec()))));
+        frames.extend(others.iter().map(|to| (*to, Frame::Message(message.to_vec()))));
     }
 }
 
@@ -189,8 +189,8 @@ impl Process {
             }
             NodeMessage::Relay(relay) => self.on_relay(relay),
             NodeMessage::Passed(passed) => self.runtime.handle_passed(passed),
-            NodeMessage::Order(order) => {
-                self.on_member_message(NodeId::new(from), &order).expect("a valid message")
+            NodeMessage::Message(message) => {
+                self.on_member_message(NodeId::new(from), &message).expect("a valid message")
             }
             NodeMessage::Tallies(message) => self.on_tallies(NodeId::new(from), &message),
             NodeMessage::Connected => self.counters.exchange.resynchronize(NodeId::new(from)),
@@ -235,7 +235,7 @@ impl Process {
         let frames = std::mem::take(&mut self.cluster.known().frames);
         for (to, frame) in frames {
             let wire = match frame {
-                Frame::Order(order) => NodeMessage::Order(order),
+                Frame::Message(message) => NodeMessage::Message(message),
                 Frame::Counters(report) => NodeMessage::Counters(report),
                 Frame::Passed(passed) => NodeMessage::Passed(passed),
                 Frame::Relay(relay) => {
@@ -262,7 +262,7 @@ impl Process {
     /// Runs one tick of the failure detector, and carries out its decisions.
     pub(super) fn detect_failures(&mut self) {
         for (from, applied) in self.runtime.table.take_decided_assigns() {
-            self.detector.handle_verdict(from, applied);
+            self.detector.handle_result(from, applied);
         }
         let inputs = DetectorInputs {
             own: LocalStatus {
@@ -344,7 +344,7 @@ impl Process {
                     self.send(to, NodeMessage::Probe(octets.clone()));
                     self.send(to, NodeMessage::StreamProbe(octets));
                 }
-                liveness::Output::Lonely(lacks_quorum) => self.lacks_quorum = lacks_quorum,
+                liveness::Output::LacksQuorum(lacks_quorum) => self.lacks_quorum = lacks_quorum,
                 liveness::Output::Down(_) | liveness::Output::Back(_) => {}
             }
         }

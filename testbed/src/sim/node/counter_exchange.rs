@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_runtime::peers::limits::READ_TIMEOUT;
 use holdfast_runtime::traffic::counter_files::CounterFileContents;
 use holdfast_runtime::traffic::exchange::{CounterExchangePeer, PendingCounterQuery, QUERY_TIMEOUT};
@@ -42,7 +42,7 @@ pub(super) struct CounterExchangeState {
 #[derive(Debug)]
 enum CounterQueryPurpose {
     /// The Stops, and for each the nodes that have seen its session end.
-    Stops(Vec<Arc<Owed>>, Vec<Vec<u64>>),
+    Stops(Vec<Arc<PendingRecord>>, Vec<Vec<u64>>),
     Interims(InterimTotals),
 }
 
@@ -60,8 +60,8 @@ impl Process {
                 text.truncate(self.rng.index(text.len() * 3 / 2 + 1));
             }
         }
-        let generation = self.replica().table().generation();
-        self.counters.restore((self.node(), ProcessIncarnation { generation, number }));
+        let recovery_id = self.replica().table().recovery_id();
+        self.counters.restore((self.node(), ProcessIncarnation { recovery_id, number }));
         self.runtime.shared.counters.get_or_init(|| self.counters.exchange.reports.clone());
         self.counters.state.has_started = true;
         self.billing(BillingEvent::Started);
@@ -114,7 +114,7 @@ impl Process {
         round.sweep(self.now, &exchange.reports, Some(&exchange));
     }
 
-    pub(super) fn query_stops(&mut self, stops: Vec<Arc<Owed>>) {
+    pub(super) fn query_stops(&mut self, stops: Vec<Arc<PendingRecord>>) {
         let closed = Vec::from_iter(stops.iter().map(|stop| {
             let peers = self.peers().into_iter().map(|peer| peer.node.get());
             let closed = peers.filter(|node| self.counters.closed_before(*node) > stop.sequence);
@@ -145,7 +145,7 @@ impl Process {
     }
 
     /// Ends the queries that are answered or late. Returns the Stops among them, and whether a majority has answered.
-    pub(super) fn finish_queries(&mut self) -> Vec<(Vec<Arc<Owed>>, bool)> {
+    pub(super) fn finish_queries(&mut self) -> Vec<(Vec<Arc<PendingRecord>>, bool)> {
         let (exchange, now, mut stops) = (self.counters.exchange.clone(), self.now, Vec::new());
         let pending = &mut self.counters.state.pending;
         let over: Vec<_> = pending

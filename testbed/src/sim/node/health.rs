@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_cluster::liveness::{Health, Monitor};
-use holdfast_cluster::ways::Extent;
+use holdfast_cluster::reachability::Extent;
 use holdfast_lns::ride_through::decision::{
     ForwardedPacketCounts, RideThroughDecider, RideThroughInputs, RideThroughMode,
 };

@@ -29,12 +29,12 @@ impl Process {
     }
 
     pub fn panic_session(&mut self, ids: holdfast_protocol::SessionIds) {
-        self.runtime.shared.order_session(ids, SessionCommand::InjectPanic);
+        self.runtime.shared.command_session(ids, SessionCommand::InjectPanic);
         self.drain();
     }
 
     pub fn panic_tunnel(&mut self, tunnel: holdfast_protocol::TunnelId) {
-        self.runtime.shared.order_tunnel(tunnel, TunnelCommand::InjectPanic);
+        self.runtime.shared.command_tunnel(tunnel, TunnelCommand::InjectPanic);
         self.drain();
     }
 
@@ -47,7 +47,7 @@ impl Process {
             0..3 => self.panic_a_session(rng)?,
             3..5 => {
                 let (tunnel, _) = rng.pick(&own)?;
-                shared.order_tunnel(tunnel, TunnelCommand::InjectPanic);
+                shared.command_tunnel(tunnel, TunnelCommand::InjectPanic);
                 format!("tunnel {tunnel} panics")
             }
             5 => {
@@ -67,7 +67,7 @@ impl Process {
         let lines = own.iter().filter(|ids| shared.directory.customer_lines().multi_line(**ids).is_some());
         for (tunnel, session) in lines {
             let silence = rng.happens(500).then(|| Silence::new(1));
-            shared.order_tunnel(*tunnel, TunnelCommand::MarkLines(vec![*session], silence));
+            shared.command_tunnel(*tunnel, TunnelCommand::MarkLines(vec![*session], silence));
         }
     }
 

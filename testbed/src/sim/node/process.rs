@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::commands::ExtendedCommand;
+use holdfast_cluster::commands::Command;
 use holdfast_cluster::log::SimulatedDisk;
 use holdfast_cluster::records::SessionRow;
 use holdfast_cluster::replica::VersionCeiling;
@@ -271,7 +271,7 @@ impl Process {
     }
 
     /// Proposes a command and ignores the result.
-    pub(in crate::sim) fn propose(&mut self, command: impl Into<ExtendedCommand>) {
+    pub(in crate::sim) fn propose(&mut self, command: impl Into<Command>) {
         self.runtime.table.propose(ProposalReplyTarget::Nobody, command.into());
     }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use holdfast_cluster::limits::WAY_LOOK_INTERVAL_MS;
-use holdfast_cluster::ways::{Found, Lookout, Ways};
+use holdfast_cluster::limits::ROUTE_POLL_INTERVAL_MS;
+use holdfast_cluster::reachability::{Found, Lookout, Reachability};
 use holdfast_io::anycast::AnnouncementLevel;
 use holdfast_monitoring::watchers::announcement_damping::AnnouncementDamper;
 use holdfast_monitoring::watchers::reachability::{LacSampler, check_core};
@@ -15,7 +15,7 @@ use holdfast_runtime::members::placement::{best_reachability, others_reach_core}
 
 use super::process::Process;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(WAY_LOOK_INTERVAL_MS);
+const POLL_INTERVAL: Duration = Duration::from_millis(ROUTE_POLL_INTERVAL_MS);
 /// An internet address, used to look up the route to the core.
 const CORE: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4));
 
@@ -47,7 +47,7 @@ pub(super) struct ReachabilityWatcher {
     polls: u32,
     next: Duration,
     /// Whether this node reaches the LACs and the core. `None` before the first poll.
-    pub(super) reach: Option<Ways>,
+    pub(super) reach: Option<Reachability>,
 }
 
 impl Process {
@@ -59,13 +59,13 @@ impl Process {
         self.watch.next = self.now + POLL_INTERVAL;
         if self.witnesses.contains(&self.node()) {
             // A witness only votes and serves no LACs, so it reports no reachability.
-            self.watch.reach = Some(Ways::UNSAID);
+            self.watch.reach = Some(Reachability::UNSAID);
             return;
         }
         if self.watch.sampler.is_due(self.watch.polls) {
             let lacs = self.runtime.shared.directory.established_lacs();
             let is_caught_up = self.runtime.shared.table.published().caught_up();
-            self.watch.sampler.renew(lacs, self.watch.lacs.way(), is_caught_up);
+            self.watch.sampler.renew(lacs, self.watch.lacs.state(), is_caught_up);
         }
         self.watch.polls += 1;
         let started = *self.watch.started.get_or_insert(self.now);
@@ -77,8 +77,10 @@ impl Process {
         self.watch.lacs.handle_look(&lacs, routes.all_routers);
         let others_have_core = others_reach_core(&self.members.reach, self.node());
         check_core(&mut self.watch.core, [(CORE, routes.core)].into(), others_have_core);
-        let reach =
-            Ways { lacs: self.watch.sampler.reported(self.watch.lacs.way()), core: self.watch.core.way() };
+        let reach = Reachability {
+            lacs: self.watch.sampler.reported(self.watch.lacs.state()),
+            core: self.watch.core.state(),
+        };
         self.watch.reach = Some(reach);
     }
 
@@ -105,8 +107,8 @@ impl Process {
         }
         let facts = ReadinessInputs {
             is_isolated: !self.runtime.has_groups(),
-            is_lonely: self.lacks_quorum,
-            ways: self.watch.reach,
+            lacks_quorum: self.lacks_quorum,
+            reachability: self.watch.reach,
             others: best_reachability(&self.members.reach, self.node(), &self.witnesses),
             health: self.health.health,
             healthy_others: self.best_of_healthy(),

@@ -134,8 +134,7 @@ impl Process {
     fn exchange(&mut self) -> Result<(), ReplicaError> {
         self.runtime.table.replica_mut().serve_snapshots()?;
         while let Some(request) = self.runtime.poll_request() {
-            let is_change =
-                matches!(request, TableRequest::ProposeExtended(ProposalReplyTarget::Change { .. }, _));
+            let is_change = matches!(request, TableRequest::Propose(ProposalReplyTarget::Change { .. }, _));
             if !(self.loses_proposals && is_change && self.rng.happens(LOST_PROPOSALS_PER_MILLE)) {
                 self.runtime.table.handle_input(request);
             }
@@ -195,7 +194,7 @@ impl Process {
                 let applied = self.replica().table().applied();
                 self.fact(ObservedEvent::Members { applied, members });
             }
-            Output::Verdict { .. }
+            Output::Applied { .. }
             | Output::Unanswered { .. }
             | Output::SnapshotTaken { .. }
             | Output::SnapshotFailed { .. } => {}

@@ -11,7 +11,7 @@ pub enum NodeMessage {
     Refused,
     Relay(RelayedControlMessage),
     Passed(TcpForwardedPacket),
-    Order(Vec<u8>),
+    Message(Vec<u8>),
     Probe(Vec<u8>),
     /// The copy of a heartbeat that is sent on the stream.
     StreamProbe(Vec<u8>),
@@ -36,7 +36,7 @@ impl NodeMessage {
         match self {
             Self::Raft(octets)
             | Self::RaftCopy(octets)
-            | Self::Order(octets)
+            | Self::Message(octets)
             | Self::Probe(octets)
             | Self::StreamProbe(octets)
             | Self::Tallies(octets)

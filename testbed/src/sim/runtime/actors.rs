@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use holdfast_cluster::Life;
+use holdfast_cluster::Generation;
 use holdfast_control::actors::shard::PACKETS_PER_TURN;
 use holdfast_control::actors::{session, tunnel};
 use holdfast_control::engine::panic_recovery::catch_panic;
@@ -57,7 +57,7 @@ pub(super) struct Shard {
     has_started: bool,
     /// The actor of each tunnel generation (a number that rises whenever the tunnel's actor is restarted).
     /// The creation time in the key distinguishes tunnels that reuse an ID.
-    generations: BTreeMap<(TunnelId, u64, Life), Weak<RefCell<TunnelEngine>>>,
+    generations: BTreeMap<(TunnelId, u64, Generation), Weak<RefCell<TunnelEngine>>>,
     inputs: UnboundedReceiver<ShardInput>,
     packets: VecDeque<InboundMessage>,
     sorted: FairInbox,
@@ -220,7 +220,8 @@ impl Shard {
             (actor, &message)
         {
             let engine = Rc::downgrade(engine);
-            let earlier = self.generations.insert((*id, image.row.created_ms, image.life), engine.clone());
+            let earlier =
+                self.generations.insert((*id, image.row.created_ms, image.generation), engine.clone());
             assert!(
                 earlier.is_none_or(|earlier| earlier.ptr_eq(&engine)),
                 "two actors of tunnel {id} have the same generation"
@@ -253,7 +254,7 @@ impl Shard {
         let restores = match &input {
             SessionInput::Restore { .. } => true,
             SessionInput::Recover(_) => engine.core().is_none(),
-            SessionInput::Order(SessionCommand::Refused(refused)) => {
+            SessionInput::Command(SessionCommand::Refused(refused)) => {
                 let (user, refusal) = (refused.user.clone(), refused.refusal.clone());
                 events.push(Event::Refused { ids, user, refusal });
                 refused.row.is_some()

@@ -108,7 +108,7 @@ impl SimulatedPacketPath {
                 events.push(send(table, session, frame::encode(protocol::LCP, &octets[packet])));
                 None
             }
-            UplinkAction::Onward { session, to, frame } => {
+            UplinkAction::Switched { session, to, frame } => {
                 let (entry, frame) = (table.session(session), &octets[frame]);
                 entry.shared.count_received(POLICY.shard, frame.len());
                 let to = table.find_session(to.0.get(), to.1.get());

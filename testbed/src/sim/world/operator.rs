@@ -76,8 +76,8 @@ impl World {
 
     /// Queues membership changes, which run one after another. New machines start at once.
     pub(super) fn queue_membership_changes(&mut self, commands: &[MembershipCommand]) {
-        for order in commands {
-            if let MembershipCommand::Add(node) = order {
+        for command in commands {
+            if let MembershipCommand::Add(node) = command {
                 let machine = Machine::new(*node, &self.setup, self.config.clone(), self.metrics.clone());
                 self.machines.insert(*node, machine);
                 self.start(*node);
@@ -91,11 +91,11 @@ impl World {
 
     /// Advances the current membership change by one step.
     pub(super) fn advance_membership_change(&mut self) {
-        let Some(order) = self.commands.front().copied() else {
+        let Some(command) = self.commands.front().copied() else {
             return;
         };
         let done = self.leader().and_then(|leader| {
-            self.at_process(leader, |process| match order {
+            self.at_process(leader, |process| match command {
                 MembershipCommand::Add(node) => process.add_member(node),
                 MembershipCommand::Remove(node) => process.remove_member(node),
                 MembershipCommand::Finalize => process.finalize(),
@@ -103,9 +103,9 @@ impl World {
         });
         if done == Some(true) {
             self.commands.pop_front();
-            self.commands_done += u64::from(order != MembershipCommand::Finalize);
-            self.note(&format!("{order:?} is carried out"));
-            if let MembershipCommand::Remove(node) = order {
+            self.commands_done += u64::from(command != MembershipCommand::Finalize);
+            self.note(&format!("{command:?} is carried out"));
+            if let MembershipCommand::Remove(node) = command {
                 let notice = self.rng.millis(0, 5_000);
                 self.queue.schedule(self.now + notice, ScheduledEvent::Retire(node));
             }
@@ -150,7 +150,7 @@ impl World {
     }
 
     /// Lets a node propose a command.
-    pub fn propose(&mut self, node: u64, command: impl Into<holdfast_cluster::commands::ExtendedCommand>) {
+    pub fn propose(&mut self, node: u64, command: impl Into<holdfast_cluster::commands::Command>) {
         self.at_process(node, |process| process.propose(command));
     }
 

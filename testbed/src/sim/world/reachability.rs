@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::ways::{Extent, Found, Way, Ways};
+use holdfast_cluster::reachability::{Extent, Found, Reachability, RouteState};
 
 use super::{ScheduledEvent, World};
 use crate::sim::faults::BFD_DETECTION_TIME;
@@ -164,7 +164,7 @@ impl World {
                 UplinkNetwork::Core => awake,
             };
             let Some(gap) = self.links.last_gap(self.now, node, side) else {
-                return (Way::There, Way::There);
+                return (RouteState::There, RouteState::There);
             };
             let lost = gap.until + late > self.now;
             let is_down = gap.from + late < self.now && !gap.is_over(self.now);
@@ -177,11 +177,11 @@ impl World {
             };
             let was_missed = gap.until.saturating_sub(missed_from) > missed;
             let returning = was_missed && gap.is_over(self.now) && gap.until + back > self.now;
-            let state = |lost| if lost { Way::Lost } else { Way::There };
+            let state = |lost| if lost { RouteState::Lost } else { RouteState::There };
             (state(lost), state(is_down || returning))
         };
         let (lacs, core) = (of(UplinkNetwork::Lacs), of(UplinkNetwork::Core));
-        let extent = |lacs, core| Ways { lacs, core }.perhaps();
+        let extent = |lacs, core| Reachability { lacs, core }.perhaps();
         (extent(lacs.0, core.0), extent(lacs.1, core.1))
     }
 }

@@ -62,7 +62,7 @@ impl World {
     /// quorum.
     pub(crate) fn forget_held(&mut self) {
         for proposal in &mut self.held {
-            if let TableRequest::ProposeExtended(reply, _) = &mut proposal.request {
+            if let TableRequest::Propose(reply, _) = &mut proposal.request {
                 *reply = ProposalReplyTarget::Nobody;
             }
         }
@@ -112,10 +112,9 @@ impl World {
     pub(super) fn at_table(&mut self, TableProposal { request, process }: TableProposal) {
         match request {
             request if process == self.process => self.lns.table.handle_input(request),
-            TableRequest::ProposeExtended(_, command) => self
-                .lns
-                .table
-                .handle_input(TableRequest::ProposeExtended(ProposalReplyTarget::Nobody, command)),
+            TableRequest::Propose(_, command) => {
+                self.lns.table.handle_input(TableRequest::Propose(ProposalReplyTarget::Nobody, command))
+            }
             _ => {}
         }
         self.commit();
@@ -162,11 +161,9 @@ impl World {
             events.into_iter().for_each(|event| self.on_event(event));
         }
         while let Some(request) = self.lns.poll_request() {
-            self.proposed += usize::from(matches!(
-                request,
-                TableRequest::ProposeExtended(ProposalReplyTarget::Change { .. }, _)
-            ));
-            let delivery = if matches!(request, TableRequest::ProposeExtended(..)) {
+            self.proposed +=
+                usize::from(matches!(request, TableRequest::Propose(ProposalReplyTarget::Change { .. }, _)));
+            let delivery = if matches!(request, TableRequest::Propose(..)) {
                 self.delivery
             } else {
                 ProposalDelivery::Open

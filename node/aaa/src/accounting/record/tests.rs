@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_cluster::records::{Identity, NcpRow, SessionRow, TunnelRow};
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_protocol::TunnelId;
 
 use super::*;
@@ -62,8 +62,8 @@ fn session() -> SessionRow {
     }
 }
 
-fn pending_record(kind: AccountingKind) -> Arc<Owed> {
-    Arc::new(Owed {
+fn pending_record(kind: AccountingKind) -> Arc<PendingRecord> {
+    Arc::new(PendingRecord {
         sequence: 1,
         kind,
         event_ms: 65_999,
@@ -120,11 +120,11 @@ fn text(attrs: &AttributeMap, kind: u8) -> String {
 
 #[test]
 fn event_before_the_replicated_clock_is_set_has_no_timestamp() {
-    let mut early = Owed::clone(&pending_record(AccountingKind::Start));
+    let mut early = PendingRecord::clone(&pending_record(AccountingKind::Start));
     early.event_unix_s = 0;
-    let early_attrs = encoded_attributes(&Request::Owed(Arc::new(early), None));
+    let early_attrs = encoded_attributes(&Request::Pending(Arc::new(early), None));
     assert!(!early_attrs.contains_key(&attribute::EVENT_TIMESTAMP));
-    let dated = encoded_attributes(&Request::Owed(pending_record(AccountingKind::Start), None));
+    let dated = encoded_attributes(&Request::Pending(pending_record(AccountingKind::Start), None));
     assert_eq!(number(&dated, attribute::EVENT_TIMESTAMP), Some(1_800_000_060));
 }
 
@@ -132,14 +132,14 @@ fn event_before_the_replicated_clock_is_set_has_no_timestamp() {
 fn switched_session_is_reported_as_tunnel_link_if_configured() {
     let linked = NasAccountingSettings { tunnel_links: true, ..nas() };
     for (kind, of_ours, of_others) in [(AccountingKind::Start, 1, 12), (AccountingKind::Stop, 2, 13)] {
-        let mut record = Owed::clone(&pending_record(kind));
-        let status = |nas: &NasAccountingSettings, record: &Owed| {
-            let attrs = encoded_attributes_for_nas(nas, &Request::Owed(Arc::new(record.clone()), None));
+        let mut record = PendingRecord::clone(&pending_record(kind));
+        let status = |nas: &NasAccountingSettings, record: &PendingRecord| {
+            let attrs = encoded_attributes_for_nas(nas, &Request::Pending(Arc::new(record.clone()), None));
             number(&attrs, attribute::ACCT_STATUS_TYPE)
         };
         assert_eq!(status(&linked, &record), Some(of_ours));
-        let next_lns = Onward { name: "shops".into(), endpoint: test_address(7) };
-        record.session = Arc::new(SessionRow { onward: Some(next_lns), ..session() });
+        let next_lns = NextLnsRow { name: "shops".into(), endpoint: test_address(7) };
+        record.session = Arc::new(SessionRow { next_lns: Some(next_lns), ..session() });
         assert_eq!(status(&nas(), &record), Some(of_ours));
         assert_eq!(status(&linked, &record), Some(of_others));
     }
@@ -173,7 +173,7 @@ fn check_session(attrs: &AttributeMap) {
 
 #[test]
 fn start_has_session_attributes_but_no_counters() {
-    let attrs = encoded_attributes(&Request::Owed(pending_record(AccountingKind::Start), None));
+    let attrs = encoded_attributes(&Request::Pending(pending_record(AccountingKind::Start), None));
     check_session(&attrs);
     assert_eq!(number(&attrs, 40), Some(1));
     assert_eq!(number(&attrs, 55), Some(1_800_000_060));
@@ -184,7 +184,7 @@ fn start_has_session_attributes_but_no_counters() {
 
 #[test]
 fn s_161_stop_has_gigawords_terminate_cause_and_session_time() {
-    let attrs = encoded_attributes(&Request::Owed(pending_record(AccountingKind::Stop), Some(traffic())));
+    let attrs = encoded_attributes(&Request::Pending(pending_record(AccountingKind::Stop), Some(traffic())));
     check_session(&attrs);
     let expected =
         [(40, 2), (42, 17), (52, 3), (43, u32::MAX), (53, 0), (47, 12), (48, 34), (46, 60), (49, 4)];
@@ -195,12 +195,12 @@ fn s_161_stop_has_gigawords_terminate_cause_and_session_time() {
 
 #[test]
 fn session_time_includes_cluster_downtime() {
-    let mut stop = Owed::clone(&pending_record(AccountingKind::Stop));
+    let mut stop = PendingRecord::clone(&pending_record(AccountingKind::Stop));
     let mut session = session();
     session.ppp.as_mut().expect("PPP is up").opened_elapsed_ms = 10_000;
     stop.event_elapsed_ms = 3_610_000;
     stop.session = Arc::new(session);
-    let attrs = encoded_attributes(&Request::Owed(Arc::new(stop), Some(traffic())));
+    let attrs = encoded_attributes(&Request::Pending(Arc::new(stop), Some(traffic())));
     assert_eq!(number(&attrs, attribute::ACCT_SESSION_TIME), Some(3_600));
 }
 
@@ -244,8 +244,8 @@ fn accounting_on_and_off_have_only_nas_attributes() {
 #[test]
 fn record_encoding_is_deterministic() {
     assert_eq!(
-        encoded_attributes(&Request::Owed(pending_record(AccountingKind::Stop), Some(traffic()))),
-        encoded_attributes(&Request::Owed(pending_record(AccountingKind::Stop), Some(traffic())))
+        encoded_attributes(&Request::Pending(pending_record(AccountingKind::Stop), Some(traffic()))),
+        encoded_attributes(&Request::Pending(pending_record(AccountingKind::Stop), Some(traffic())))
     );
 }
 
@@ -253,8 +253,12 @@ fn record_encoding_is_deterministic() {
 fn oversized_record_error_names_the_attribute() {
     let mut session = session();
     session.ppp.as_mut().expect("PPP is up").classes = vec![vec![1; MAX_VALUE_LEN]; 16];
-    let record = Owed { session: Arc::new(session), ..Owed::clone(&pending_record(AccountingKind::Start)) };
-    let refused = build_accounting_request(&nas(), &Request::Owed(Arc::new(record), None), None).map(|_| ());
+    let record = PendingRecord {
+        session: Arc::new(session),
+        ..PendingRecord::clone(&pending_record(AccountingKind::Start))
+    };
+    let refused =
+        build_accounting_request(&nas(), &Request::Pending(Arc::new(record), None), None).map(|_| ());
     assert_eq!(refused, Err(AttributeTooLong(attribute::CLASS)));
 }
 
@@ -265,13 +269,13 @@ fn local_user_record_uses_login_name_and_omits_missing_attributes() {
     (ppp.identity, ppp.link_prefix, ppp.delegated_prefix) = (None, None, None);
     session.calling_number = vec![b'1'; 1_000];
     session.tx_speed = 0;
-    let record = Owed {
+    let record = PendingRecord {
         session: Arc::new(session),
         peer: None,
         local: None,
-        ..Owed::clone(&pending_record(AccountingKind::Start))
+        ..PendingRecord::clone(&pending_record(AccountingKind::Start))
     };
-    let attrs = encoded_attributes(&Request::Owed(Arc::new(record), None));
+    let attrs = encoded_attributes(&Request::Pending(Arc::new(record), None));
     assert_eq!((text(&attrs, 1), number(&attrs, 45)), ("ann".into(), Some(2)));
     assert_eq!(text(&attrs, 31).len(), MAX_VALUE_LEN, "truncated to the attribute size limit");
     for kind in [65, 66, 67, 77, 89, 97, 123] {

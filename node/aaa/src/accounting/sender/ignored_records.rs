@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 
 use super::server_group::ServerGroup;
 use super::{RequestKey, Sender};
@@ -38,7 +38,7 @@ pub(super) struct RecordBackoff {
 #[derive(Clone, Debug)]
 pub struct IgnoredRecordWarning {
     /// The ignored record.
-    pub owed: Arc<Owed>,
+    pub pending_record: Arc<PendingRecord>,
     /// Name of the server group.
     pub group: Arc<str>,
     /// How long the record has been retried.
@@ -47,12 +47,11 @@ pub struct IgnoredRecordWarning {
 
 /// The records that one server group does not acknowledge, although it is not known to be down.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct UnansweredRecords {
     /// Name of the server group.
     pub group: Arc<str>,
     /// The oldest of the records.
-    pub oldest: Arc<Owed>,
+    pub oldest: Arc<PendingRecord>,
     /// The number of records.
     pub count: usize,
     /// Whether the group has acknowledged a later request. Otherwise no other request has been sent.
@@ -63,7 +62,7 @@ impl Sender {
     /// Whether the servers have answered a request that was sent after this record's first attempt. Its timeouts then
     /// say nothing about the servers.
     pub fn is_ignored(&self, key: RequestKey) -> bool {
-        let RequestKey::Owed(sequence) = key else { return false };
+        let RequestKey::PendingRecord(sequence) = key else { return false };
         self.records.get(&sequence).is_some_and(|record| {
             record.first_flight.is_some_and(|flight| self.groups[&record.group].is_overtaken(flight))
         })
@@ -71,7 +70,7 @@ impl Sender {
 
     /// Whether a record has been ignored for so long that the caller should save it elsewhere if this attempt fails.
     pub fn is_last_attempt(&self, key: RequestKey) -> bool {
-        let RequestKey::Owed(sequence) = key else { return false };
+        let RequestKey::PendingRecord(sequence) = key else { return false };
         let backoff = self.records.get(&sequence).and_then(|record| record.backoff);
         backoff.is_some_and(|backoff| backoff.lasted >= IGNORED_RECORD_TIMEOUT)
     }
@@ -86,8 +85,8 @@ impl Sender {
     pub fn unanswered_records(&self, now: Duration) -> impl Iterator<Item = UnansweredRecords> {
         self.groups.iter().filter_map(move |(name, group)| {
             let mut due = group.unanswered.iter().filter(|(_, from)| **from <= now);
-            let oldest = due.find_map(|(sequence, _)| self.owed(*sequence))?.clone();
-            let answers_others = self.is_ignored(RequestKey::Owed(oldest.sequence));
+            let oldest = due.find_map(|(sequence, _)| self.pending_record(*sequence))?.clone();
+            let answers_others = self.is_ignored(RequestKey::PendingRecord(oldest.sequence));
             Some(UnansweredRecords { group: name.clone(), oldest, count: 1 + due.count(), answers_others })
         })
     }
@@ -107,9 +106,13 @@ impl RecordBackoff {
     }
 
     /// Returns a warning if the record has just reached the warning threshold.
-    pub(super) fn notice(&self, record: &Arc<Owed>, group: &Arc<str>) -> Option<IgnoredRecordWarning> {
+    pub(super) fn notice(
+        &self,
+        record: &Arc<PendingRecord>,
+        group: &Arc<str>,
+    ) -> Option<IgnoredRecordWarning> {
         (self.attempts == ATTEMPTS_BEFORE_WARNING).then(|| IgnoredRecordWarning {
-            owed: record.clone(),
+            pending_record: record.clone(),
             group: group.clone(),
             lasted: self.lasted,
         })

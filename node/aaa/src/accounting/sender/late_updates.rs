@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::records::AccountingKind;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use serde::{Deserialize, Serialize};
 
 use super::Sender;
@@ -24,7 +24,6 @@ const LOGIN_NOTICE_LIFETIME: Duration = Duration::from_secs(1);
 
 /// What happens to a Stop while an update of its session is unanswered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum HeldStopPolicy {
     /// The Stop is held unless a login waits for it, and is delivered once.
     #[default]
@@ -38,7 +37,6 @@ pub enum HeldStopPolicy {
 /// What the sender of every member needs to know. An update is identified by its Acct-Session-Id and Event-Timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum DeliveryNotice {
     /// A copy of this update may have reached a server just now.
     UpdateSent(String, u64),
@@ -98,13 +96,13 @@ impl LateUpdates {
         self.policy == HeldStopPolicy::Repeat && stop.login_waits_until.is_some() && !stop.is_confirmed
     }
 
-    fn known_until(&self, stop: &Owed) -> Option<Duration> {
+    fn known_until(&self, stop: &PendingRecord) -> Option<Duration> {
         self.unanswered.get(&stop.session.acct_session_id)?.values().copied().max()
     }
 
     /// Until when an update from the previous process could be stored. That is too unlikely to hold every Stop for it,
     /// but a repetition delays nothing.
-    fn unknown_until(&self, stop: &Owed) -> Option<Duration> {
+    fn unknown_until(&self, stop: &PendingRecord) -> Option<Duration> {
         let (started, started_unix_s) = self.started.filter(|_| self.policy == HeldStopPolicy::Repeat)?;
         let is_recent = stop.event_unix_s + 2 * SERVER_PROCESSING_TIME.as_secs() >= started_unix_s;
         (is_recent && stop.lasted() >= SERVER_PROCESSING_TIME).then_some(started + SERVER_PROCESSING_TIME)

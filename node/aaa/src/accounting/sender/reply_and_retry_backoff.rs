@@ -16,7 +16,7 @@ impl Sender {
         group.handle_reply(now, key, flight);
         match key {
             RequestKey::On(number) => group.on = group.on.filter(|(on, _)| *on != number),
-            RequestKey::Owed(sequence) => {
+            RequestKey::PendingRecord(sequence) => {
                 group.unanswered.remove(&sequence);
                 if !self.keep_for_repetition(sequence) {
                     self.counts.delivered += 1;
@@ -38,7 +38,8 @@ impl Sender {
         }
         self.counts.unanswered += 1;
         let is_ignored = self.is_ignored(key);
-        let is_pending = matches!(key, RequestKey::Owed(sequence) if self.records.contains_key(&sequence));
+        let is_pending =
+            matches!(key, RequestKey::PendingRecord(sequence) if self.records.contains_key(&sequence));
         let Some((group, flight)) = self.remove_in_flight(key) else {
             return;
         };
@@ -50,11 +51,11 @@ impl Sender {
             if group.is_unresponsive() { std::mem::take(&mut group.interims) } else { Default::default() };
         match key {
             RequestKey::On(_) => {}
-            RequestKey::Owed(sequence) if is_ignored => {
+            RequestKey::PendingRecord(sequence) if is_ignored => {
                 group.report_later(now, sequence);
                 self.back_off(now, sequence, is_overtaken.then(|| now.saturating_sub(flight.sent.at)));
             }
-            RequestKey::Owed(sequence) => {
+            RequestKey::PendingRecord(sequence) => {
                 // If nothing else fails, the record is as likely to be at fault as the servers.
                 match is_pending && group.is_idle() {
                     true => group.unanswered.insert(sequence, now),
@@ -87,8 +88,8 @@ impl Sender {
             RequestKey::On(_) => {}
             // The record may still be pending here, for example if its tunnel has moved to another node and back.
             // It must then be sent again.
-            RequestKey::Owed(sequence) => {
-                if let Some(pending) = self.owed(sequence).cloned() {
+            RequestKey::PendingRecord(sequence) => {
+                if let Some(pending) = self.pending_record(sequence).cloned() {
                     self.advance_session_queue(&pending.session.acct_session_id);
                 }
             }
@@ -100,7 +101,7 @@ impl Sender {
     /// delivered.
     pub fn discarded(&mut self, now: Duration, key: RequestKey) {
         self.cancelled(key);
-        if let RequestKey::Owed(sequence) = key {
+        if let RequestKey::PendingRecord(sequence) = key {
             self.drop_record(sequence);
             self.queue_acknowledgement(now, sequence);
         }
@@ -111,7 +112,7 @@ impl Sender {
         let (group, flight) = self.in_flight.remove(&key)?;
         let group = self.groups.get_mut(&group)?;
         group.handle_ended(flight);
-        if let RequestKey::Owed(sequence) = key
+        if let RequestKey::PendingRecord(sequence) = key
             && !self.records.contains_key(&sequence)
         {
             group.unanswered.remove(&sequence);

@@ -120,7 +120,7 @@ impl ServerGroup {
     /// Removes the overdue requests that have been overtaken from the window. They stay in flight.
     pub(crate) fn release_overtaken(&mut self, now: Duration) {
         while self.release_at().is_some_and(|at| at <= now) {
-            if let Some((_, (_, RequestKey::Owed(sequence)))) = self.window.pop_first() {
+            if let Some((_, (_, RequestKey::PendingRecord(sequence)))) = self.window.pop_first() {
                 self.report_later(now, sequence);
             }
         }
@@ -137,12 +137,13 @@ impl ServerGroup {
         }
         let limit = if self.is_unresponsive { 1 } else { WINDOW };
         if let Some((_, sequence)) = self.ignored.first().filter(|_| self.ignored_in_flight < limit) {
-            return Some((RequestKey::Owed(*sequence), Lane::Ignored));
+            return Some((RequestKey::PendingRecord(*sequence), Lane::Ignored));
         }
         if self.probe_at().is_some_and(|at| at <= now) {
             return Some((self.probe()?, Lane::Probe));
         }
-        let oldest = self.ready.first().copied().map(RequestKey::Owed).or_else(|| self.oldest_interim())?;
+        let oldest =
+            self.ready.first().copied().map(RequestKey::PendingRecord).or_else(|| self.oldest_interim())?;
         (self.is_window_open() && self.in_flight < IN_FLIGHT_MAX).then_some((oldest, Lane::Window))
     }
 
@@ -183,7 +184,7 @@ impl ServerGroup {
         self.last_answered = self.last_answered.max(flight.number);
         if flight.lane == Lane::Probe {
             self.probed_at = None;
-            if let RequestKey::Owed(sequence) = key {
+            if let RequestKey::PendingRecord(sequence) = key {
                 self.probe_near.get_or_insert(sequence);
             }
         }
@@ -234,7 +235,7 @@ impl ServerGroup {
             neighbours.min_by_key(|sequence| sequence.abs_diff(near))
         });
         let update = self.oldest_interim().filter(|_| self.ready.is_empty() || self.probes.is_multiple_of(2));
-        near.copied().map(RequestKey::Owed).or(update).or_else(|| {
+        near.copied().map(RequestKey::PendingRecord).or(update).or_else(|| {
             // Multiples of the golden ratio cover the queue evenly.
             let records = if self.untried.is_empty() { &self.ready } else { &self.untried };
             let fraction = self.probes.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
@@ -242,7 +243,7 @@ impl ServerGroup {
                 .iter()
                 .nth(((fraction * records.len() as u64) >> 32) as usize)
                 .copied()
-                .map(RequestKey::Owed)
+                .map(RequestKey::PendingRecord)
         })
     }
 

@@ -71,7 +71,7 @@ struct AccountingSimulation {
     now: Duration,
     nodes: Vec<Sender>,
     owners: [usize; 4],
-    table: BTreeMap<u64, Arc<Owed>>,
+    table: BTreeMap<u64, Arc<PendingRecord>>,
     next: u64,
     calls: Vec<SimulatedSession>,
     in_flight: Vec<InFlightRequest>,
@@ -107,11 +107,11 @@ impl AccountingSimulation {
         let record = pending_record(self.next, kind, &self.name(session), Self::tunnel_of(session));
         self.table.insert(self.next, record.clone());
         let owner = self.owner_of(session);
-        self.nodes[owner].owe(self.now, &record, Some("isp"));
+        self.nodes[owner].enqueue(self.now, &record, Some("isp"));
         if kind == AccountingKind::Stop {
             // As in the real table, the first counters stored for a Stop are final.
             let counters = traffic(self.calls[usize::from(session)].bytes);
-            let mut record = Owed::clone(&record);
+            let mut record = PendingRecord::clone(&record);
             record.traffic = Some(counters);
             self.table.insert(self.next, Arc::new(record));
             self.nodes[owner].finalize(self.next, counters);
@@ -184,15 +184,15 @@ impl AccountingSimulation {
         let is_own = |node: usize| move |tunnel: TunnelId| owners[tunnel.group().index()] == node;
         self.nodes[from].retain(is_own(from));
         for record in self.table.values().filter(|record| is_own(to)(record.tunnel)) {
-            self.nodes[to].owe(self.now, record, Some("isp"));
+            self.nodes[to].enqueue(self.now, record, Some("isp"));
         }
     }
 
     fn complete_request(&mut self, flight: &InFlightRequest, arrives: bool, returns: bool) {
         if arrives {
             let (name, what) = match &flight.request {
-                Request::Owed(record, None) => (&record.session, ('+', record.sequence, 0)),
-                Request::Owed(record, Some(traffic)) => {
+                Request::Pending(record, None) => (&record.session, ('+', record.sequence, 0)),
+                Request::Pending(record, Some(traffic)) => {
                     (&record.session, ('-', record.sequence, traffic.input_octets))
                 }
                 Request::Interim(interim) => (&interim.session, ('=', 0, interim.traffic.input_octets)),

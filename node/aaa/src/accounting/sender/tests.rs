@@ -24,8 +24,13 @@ pub(super) fn tunnel(id: u16) -> TunnelId {
     TunnelId::new(id).expect("nonzero ID")
 }
 
-pub(super) fn pending_record(sequence: u64, kind: AccountingKind, name: &str, tunnel_id: u16) -> Arc<Owed> {
-    Arc::new(Owed {
+pub(super) fn pending_record(
+    sequence: u64,
+    kind: AccountingKind,
+    name: &str,
+    tunnel_id: u16,
+) -> Arc<PendingRecord> {
+    Arc::new(PendingRecord {
         sequence,
         kind,
         event_ms: sequence * 10,
@@ -42,11 +47,11 @@ pub(super) fn pending_record(sequence: u64, kind: AccountingKind, name: &str, tu
     })
 }
 
-fn start(sequence: u64, name: &str) -> Arc<Owed> {
+fn start(sequence: u64, name: &str) -> Arc<PendingRecord> {
     pending_record(sequence, AccountingKind::Start, name, 0x0101)
 }
 
-fn stop(sequence: u64, name: &str) -> Arc<Owed> {
+fn stop(sequence: u64, name: &str) -> Arc<PendingRecord> {
     pending_record(sequence, AccountingKind::Stop, name, 0x0101)
 }
 
@@ -88,14 +93,14 @@ fn acknowledges(sender: &mut Sender, now: Duration) -> Vec<u64> {
 #[test]
 fn start_record_is_sent_once_and_dequeued_after_the_reply() {
     let mut sender = Sender::default();
-    sender.owe(ms(0), &start(7, "a"), GROUP);
-    sender.owe(ms(0), &start(7, "a"), GROUP);
-    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(7)]);
-    sender.answered(ms(5), RequestKey::Owed(7));
+    sender.enqueue(ms(0), &start(7, "a"), GROUP);
+    sender.enqueue(ms(0), &start(7, "a"), GROUP);
+    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::PendingRecord(7)]);
+    sender.answered(ms(5), RequestKey::PendingRecord(7));
     assert!(acknowledges(&mut sender, ms(5)).is_empty(), "acks are batched");
     assert_eq!(sender.poll_timeout(), Some(ms(205)));
     assert_eq!(acknowledges(&mut sender, ms(205)), [7]);
-    sender.owe(ms(206), &start(7, "a"), GROUP);
+    sender.enqueue(ms(206), &start(7, "a"), GROUP);
     assert!(sent(&mut sender, ms(300)).is_empty(), "the record's removal is already proposed");
     sender.acknowledged(ms(300), &[7], false);
     assert_eq!(acknowledges(&mut sender, ms(500)), [7], "a proposal can be lost");
@@ -106,15 +111,15 @@ fn start_record_is_sent_once_and_dequeued_after_the_reply() {
 #[test]
 fn record_without_a_server_group_is_dequeued_without_being_sent() {
     let mut sender = Sender::default();
-    sender.owe(ms(0), &start(7, "a"), None);
-    sender.owe(ms(0), &stop(8, "a"), None);
+    sender.enqueue(ms(0), &start(7, "a"), None);
+    sender.enqueue(ms(0), &stop(8, "a"), None);
     assert_eq!(acknowledges(&mut sender, ms(200)), [7, 8]);
 }
 
 #[test]
 fn outstanding_table_acknowledgements_are_limited() {
     let (mut sender, last) = (Sender::default(), ACKNOWLEDGING_MAX as u64);
-    (0..=last).for_each(|sequence| sender.owe(ms(0), &start(sequence, "a"), None));
+    (0..=last).for_each(|sequence| sender.enqueue(ms(0), &start(sequence, "a"), None));
     let acked = acknowledges(&mut sender, ms(900));
     assert_eq!((acked.len(), sender.poll_timeout()), (ACKNOWLEDGING_MAX, None));
     sender.acknowledged(ms(900), &acked, true);
@@ -124,15 +129,15 @@ fn outstanding_table_acknowledgements_are_limited() {
 #[test]
 fn stop_waits_for_its_start_and_its_final_counters() {
     let mut sender = Sender::default();
-    sender.owe(ms(0), &start(7, "a"), GROUP);
-    sender.owe(ms(0), &stop(8, "a"), GROUP);
-    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(7)]);
+    sender.enqueue(ms(0), &start(7, "a"), GROUP);
+    sender.enqueue(ms(0), &stop(8, "a"), GROUP);
+    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::PendingRecord(7)]);
     assert!(sender.wants_traffic(8) && !sender.wants_traffic(7));
-    sender.answered(ms(1), RequestKey::Owed(7));
+    sender.answered(ms(1), RequestKey::PendingRecord(7));
     assert!(sent(&mut sender, ms(1)).is_empty(), "its traffic is not known");
     sender.finalize(8, traffic(1));
     sender.finalize(8, traffic(2));
-    let Some(Command::Send { request: Request::Owed(record, Some(reported)), .. }) =
+    let Some(Command::Send { request: Request::Pending(record, Some(reported)), .. }) =
         sender.poll_output(ms(1))
     else {
         panic!("the Stop is complete");
@@ -143,29 +148,29 @@ fn stop_waits_for_its_start_and_its_final_counters() {
 #[test]
 fn stop_with_final_counters_still_waits_for_its_start() {
     let mut sender = Sender::default();
-    sender.owe(ms(0), &start(7, "a"), GROUP);
-    sender.owe(ms(0), &stop(8, "a"), GROUP);
+    sender.enqueue(ms(0), &start(7, "a"), GROUP);
+    sender.enqueue(ms(0), &stop(8, "a"), GROUP);
     sender.finalize(8, traffic(1));
-    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(7)]);
-    sender.answered(ms(1), RequestKey::Owed(7));
-    assert_eq!(sent(&mut sender, ms(1)), [RequestKey::Owed(8)]);
+    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::PendingRecord(7)]);
+    sender.answered(ms(1), RequestKey::PendingRecord(7));
+    assert_eq!(sent(&mut sender, ms(1)), [RequestKey::PendingRecord(8)]);
 }
 
 #[test]
 fn requests_in_flight_are_limited_per_server_group() {
     let mut sender = Sender::default();
     for sequence in 0..100 {
-        sender.owe(ms(0), &start(sequence, &sequence.to_string()), GROUP);
+        sender.enqueue(ms(0), &start(sequence, &sequence.to_string()), GROUP);
     }
-    sender.owe(ms(0), &start(100, "other"), Some("other"));
+    sender.enqueue(ms(0), &start(100, "other"), Some("other"));
     let first = sent(&mut sender, ms(0));
     assert_eq!(first.len(), WINDOW + 1, "each group has its own window");
     assert!(
-        first.contains(&RequestKey::Owed(0)) && first.contains(&RequestKey::Owed(100)),
+        first.contains(&RequestKey::PendingRecord(0)) && first.contains(&RequestKey::PendingRecord(100)),
         "the oldest first"
     );
-    sender.answered(ms(1), RequestKey::Owed(3));
-    assert_eq!(sent(&mut sender, ms(1)), [RequestKey::Owed(WINDOW as u64)]);
+    sender.answered(ms(1), RequestKey::PendingRecord(3));
+    assert_eq!(sent(&mut sender, ms(1)), [RequestKey::PendingRecord(WINDOW as u64)]);
 }
 
 #[test]
@@ -187,11 +192,11 @@ fn s_160_dead_server_is_retried_forever_at_a_low_rate() {
 #[test]
 fn unresponsive_group_does_not_block_other_groups() {
     let mut sender = Sender::default();
-    sender.owe(ms(0), &start(1, "a"), GROUP);
-    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(1)]);
-    sender.unanswered(ms(1), RequestKey::Owed(1));
-    sender.owe(ms(2), &start(2, "b"), Some("other"));
-    assert_eq!(sent(&mut sender, ms(2)), [RequestKey::Owed(2)]);
+    sender.enqueue(ms(0), &start(1, "a"), GROUP);
+    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::PendingRecord(1)]);
+    sender.unanswered(ms(1), RequestKey::PendingRecord(1));
+    sender.enqueue(ms(2), &start(2, "b"), Some("other"));
+    assert_eq!(sent(&mut sender, ms(2)), [RequestKey::PendingRecord(2)]);
 }
 
 #[test]
@@ -228,13 +233,13 @@ fn cancelled_and_discarded_requests_block_nothing() {
     let mut sender = Sender::default();
     sender.interim("isp", interim("a", 1));
     let update = sent(&mut sender, ms(0))[0];
-    sender.owe(ms(1), &stop(9, "a"), GROUP);
+    sender.enqueue(ms(1), &stop(9, "a"), GROUP);
     sender.finalize(9, traffic(2));
-    for key in [update, RequestKey::Owed(9)] {
+    for key in [update, RequestKey::PendingRecord(9)] {
         sender.cancelled(key);
-        assert_eq!(sent(&mut sender, ms(2)), [RequestKey::Owed(9)]);
+        assert_eq!(sent(&mut sender, ms(2)), [RequestKey::PendingRecord(9)]);
     }
-    sender.discarded(ms(3), RequestKey::Owed(9));
+    sender.discarded(ms(3), RequestKey::PendingRecord(9));
     assert_eq!(acknowledges(&mut sender, ms(203)), [9]);
     assert_eq!(sender.take_tally().delivered, 0);
 }
@@ -245,13 +250,13 @@ fn session_has_at_most_one_request_in_flight() {
     sender.interim("isp", interim("a", 1));
     let keys = sent(&mut sender, ms(0));
     assert_eq!(keys.len(), 1);
-    sender.owe(ms(1), &stop(9, "a"), GROUP);
+    sender.enqueue(ms(1), &stop(9, "a"), GROUP);
     sender.finalize(9, traffic(2));
     assert!(sent(&mut sender, ms(1)).is_empty(), "the server would see the interim after the Stop");
     sender.answered(ms(2), keys[0]);
-    assert_eq!(sent(&mut sender, ms(2)), [RequestKey::Owed(9)]);
+    assert_eq!(sent(&mut sender, ms(2)), [RequestKey::PendingRecord(9)]);
     sender.interim("isp", interim("a", 1));
-    sender.answered(ms(3), RequestKey::Owed(9));
+    sender.answered(ms(3), RequestKey::PendingRecord(9));
     assert!(acknowledges(&mut sender, ms(203)) == [9], "an interim after the Stop is ignored");
 }
 
@@ -259,30 +264,30 @@ fn session_has_at_most_one_request_in_flight() {
 fn stop_replaces_a_queued_interim() {
     let mut sender = Sender::default();
     sender.interim("isp", interim("a", 1));
-    sender.owe(ms(1), &stop(9, "a"), GROUP);
+    sender.enqueue(ms(1), &stop(9, "a"), GROUP);
     assert!(sent(&mut sender, ms(1)).is_empty());
     sender.finalize(9, traffic(2));
-    assert_eq!(sent(&mut sender, ms(1)), [RequestKey::Owed(9)]);
+    assert_eq!(sent(&mut sender, ms(1)), [RequestKey::PendingRecord(9)]);
 }
 
 #[test]
 fn records_of_moved_tunnels_are_left_to_the_new_owner() {
     let mut sender = Sender::default();
-    sender.owe(ms(0), &start(1, "a"), GROUP);
-    sender.owe(ms(0), &pending_record(2, AccountingKind::Start, "b", 0x0201), GROUP);
+    sender.enqueue(ms(0), &start(1, "a"), GROUP);
+    sender.enqueue(ms(0), &pending_record(2, AccountingKind::Start, "b", 0x0201), GROUP);
     assert_eq!(sent(&mut sender, ms(0)).len(), 2);
     sender.retain(|tunnel| tunnel.group() == Group::new(1));
     assert_eq!(sender.waiting(), 1);
-    sender.unanswered(ms(1), RequestKey::Owed(2));
-    sender.answered(ms(2), RequestKey::Owed(1));
+    sender.unanswered(ms(1), RequestKey::PendingRecord(2));
+    sender.answered(ms(2), RequestKey::PendingRecord(1));
     assert_eq!(acknowledges(&mut sender, ms(202)), [1]);
     // The tunnel moves away and returns while its request is in flight.
-    sender.owe(ms(300), &start(3, "c"), GROUP);
-    assert_eq!(sent(&mut sender, ms(300)), [RequestKey::Owed(3)]);
+    sender.enqueue(ms(300), &start(3, "c"), GROUP);
+    assert_eq!(sent(&mut sender, ms(300)), [RequestKey::PendingRecord(3)]);
     sender.retain(|_| false);
-    sender.owe(ms(301), &start(3, "c"), GROUP);
+    sender.enqueue(ms(301), &start(3, "c"), GROUP);
     assert!(sent(&mut sender, ms(301)).is_empty());
-    sender.answered(ms(302), RequestKey::Owed(3));
+    sender.answered(ms(302), RequestKey::PendingRecord(3));
     assert_eq!(acknowledges(&mut sender, ms(502)), [3]);
 }
 
@@ -290,10 +295,10 @@ fn records_of_moved_tunnels_are_left_to_the_new_owner() {
 fn records_evicted_from_the_table_are_not_sent() {
     let mut sender = Sender::default();
     for sequence in 0..3 {
-        sender.owe(ms(0), &start(sequence, &sequence.to_string()), GROUP);
+        sender.enqueue(ms(0), &start(sequence, &sequence.to_string()), GROUP);
     }
     sender.forget_before(2);
-    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(2)]);
+    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::PendingRecord(2)]);
 }
 
 #[test]
@@ -309,10 +314,10 @@ fn accounting_on_is_sent_only_before_the_first_session() {
     assert!(sent(&mut sender, ms(1_011)).is_empty());
 
     sender.announce("isp", 5);
-    sender.owe(ms(2_000), &start(1, "a"), GROUP);
+    sender.enqueue(ms(2_000), &start(1, "a"), GROUP);
     assert_eq!(
         sent(&mut sender, ms(2_000)),
-        [RequestKey::Owed(1)],
+        [RequestKey::PendingRecord(1)],
         "it would end this session at the server"
     );
     assert_eq!(sender.take_tally().on_given_up, 1);
@@ -322,7 +327,7 @@ fn accounting_on_is_sent_only_before_the_first_session() {
 fn many_records_are_acknowledged_in_batches() {
     let mut sender = Sender::default();
     for sequence in 0..2_500 {
-        sender.owe(ms(0), &start(sequence, "x"), None);
+        sender.enqueue(ms(0), &start(sequence, "x"), None);
     }
     let parts: Vec<_> = std::iter::from_fn(|| sender.poll_output(ms(200)))
         .map(|command| match command {
@@ -335,11 +340,11 @@ fn many_records_are_acknowledged_in_batches() {
 
 /// Sends records 1 and `other` at `now`. The server answers `other`, and record 1 times out.
 fn ignore_record_1(sender: &mut Sender, now: Duration, other: u64) {
-    sender.owe(now, &start(other, "other"), GROUP);
-    assert_eq!(sent(sender, now), [RequestKey::Owed(1), RequestKey::Owed(other)]);
-    sender.answered(now + ms(1), RequestKey::Owed(other));
-    sender.unanswered(now + ms(30_000), RequestKey::Owed(1));
-    while sender.owed(1).is_some()
+    sender.enqueue(now, &start(other, "other"), GROUP);
+    assert_eq!(sent(sender, now), [RequestKey::PendingRecord(1), RequestKey::PendingRecord(other)]);
+    sender.answered(now + ms(1), RequestKey::PendingRecord(other));
+    sender.unanswered(now + ms(30_000), RequestKey::PendingRecord(1));
+    while sender.pending_record(1).is_some()
         && let Some(command) = sender.poll_output(now + ms(30_000))
     {
         match command {
@@ -352,49 +357,53 @@ fn ignore_record_1(sender: &mut Sender, now: Duration, other: u64) {
 #[test]
 fn record_ignored_by_a_live_server_blocks_only_its_own_session() {
     let mut sender = Sender::default();
-    sender.owe(ms(0), &start(1, "a"), GROUP);
-    sender.owe(ms(0), &stop(2, "a"), GROUP);
+    sender.enqueue(ms(0), &start(1, "a"), GROUP);
+    sender.enqueue(ms(0), &stop(2, "a"), GROUP);
     sender.finalize(2, traffic(1));
     ignore_record_1(&mut sender, ms(0), 10);
     assert_eq!(sender.silent().count(), 0);
-    sender.owe(ms(30_001), &start(11, "b"), GROUP);
-    assert_eq!(sent(&mut sender, ms(30_001)), [RequestKey::Owed(11)]);
-    sender.answered(ms(30_002), RequestKey::Owed(11));
+    sender.enqueue(ms(30_001), &start(11, "b"), GROUP);
+    assert_eq!(sent(&mut sender, ms(30_001)), [RequestKey::PendingRecord(11)]);
+    sender.answered(ms(30_002), RequestKey::PendingRecord(11));
     assert_eq!(sender.poll_timeout(), Some(ms(30_202)), "to acknowledge");
     sender.poll_output(ms(30_202));
     assert_eq!(sender.poll_timeout(), Some(ms(31_000)));
     // The backoff grows, and a later attempt can still succeed.
     ignore_record_1(&mut sender, ms(31_000), 12);
     assert_eq!(sender.poll_timeout(), Some(ms(63_000)));
-    assert_eq!(sent(&mut sender, ms(63_000)), [RequestKey::Owed(1)]);
-    sender.answered(ms(63_001), RequestKey::Owed(1));
-    assert_eq!(sent(&mut sender, ms(63_001)), [RequestKey::Owed(2)]);
+    assert_eq!(sent(&mut sender, ms(63_000)), [RequestKey::PendingRecord(1)]);
+    sender.answered(ms(63_001), RequestKey::PendingRecord(1));
+    assert_eq!(sent(&mut sender, ms(63_001)), [RequestKey::PendingRecord(2)]);
     assert!(sender.take_notices().is_empty());
 }
 
 #[test]
 fn record_ignored_by_a_live_server_is_kept_until_the_caller_has_saved_it() {
     let mut sender = Sender::default();
-    sender.owe(ms(0), &start(1, "a"), GROUP);
-    sender.owe(ms(0), &stop(2, "a"), GROUP);
+    sender.enqueue(ms(0), &start(1, "a"), GROUP);
+    sender.enqueue(ms(0), &stop(2, "a"), GROUP);
     sender.finalize(2, traffic(1));
     let (mut now, mut attempts) = (ms(0), 0);
     loop {
         attempts += 1;
         ignore_record_1(&mut sender, now, 10 + attempts);
-        if sender.is_last_attempt(RequestKey::Owed(1)) {
+        if sender.is_last_attempt(RequestKey::PendingRecord(1)) {
             break;
         }
         now = sender.poll_timeout().expect("it is tried again");
     }
     now += ms(30_000);
     assert!(now >= IGNORED_RECORD_TIMEOUT && now < IGNORED_RECORD_TIMEOUT + ms(1_300_000), "{now:?}");
-    assert_eq!(Vec::from_iter(sender.take_notices().iter().map(|notice| notice.owed.sequence)), [1]);
-    assert!(sender.owed(1).is_some(), "the file may be full");
-    sender.discarded(now, RequestKey::Owed(1));
+    assert_eq!(
+        Vec::from_iter(sender.take_notices().iter().map(|notice| notice.pending_record.sequence)),
+        [1]
+    );
+    assert!(sender.pending_record(1).is_some(), "the file may be full");
+    sender.discarded(now, RequestKey::PendingRecord(1));
     now += ms(200);
     let commands: Vec<_> = std::iter::from_fn(|| sender.poll_output(now)).collect();
-    let [Command::Acknowledge(sequences), Command::Send { key: RequestKey::Owed(2), .. }] = &commands[..]
+    let [Command::Acknowledge(sequences), Command::Send { key: RequestKey::PendingRecord(2), .. }] =
+        &commands[..]
     else {
         panic!("expected the Stop: {commands:?}");
     };
@@ -405,14 +414,14 @@ fn record_ignored_by_a_live_server_is_kept_until_the_caller_has_saved_it() {
 #[test]
 fn no_record_is_abandoned_while_the_server_is_down() {
     let mut sender = Sender::default();
-    sender.owe(ms(0), &start(1, "a"), GROUP);
+    sender.enqueue(ms(0), &start(1, "a"), GROUP);
     ignore_record_1(&mut sender, ms(0), 10);
     let mut now = sender.poll_timeout().expect("it is tried again");
     while now < IGNORED_RECORD_TIMEOUT * 7 {
-        assert_eq!(sent(&mut sender, now), [RequestKey::Owed(1)]);
-        sender.unanswered(now + ms(30_000), RequestKey::Owed(1));
+        assert_eq!(sent(&mut sender, now), [RequestKey::PendingRecord(1)]);
+        sender.unanswered(now + ms(30_000), RequestKey::PendingRecord(1));
         now = sender.poll_timeout().expect("it is tried again");
     }
-    assert!(!sender.is_last_attempt(RequestKey::Owed(1)) && sender.take_notices().is_empty());
+    assert!(!sender.is_last_attempt(RequestKey::PendingRecord(1)) && sender.take_notices().is_empty());
     assert!(sent(&mut sender, now).len() == 1 && sender.unanswered_records(now).count() == 1);
 }

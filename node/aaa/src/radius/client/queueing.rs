@@ -81,7 +81,7 @@ impl Client {
     pub(super) fn was_sent_late(&self, token: u64) -> bool {
         let exchange = &self.exchanges[&token];
         let [attempt] = &exchange.attempts[..] else { return false };
-        attempt.departure.at + exchange.request.patience / 2 > exchange.deadline
+        attempt.departure.at + exchange.request.timeout / 2 > exchange.deadline
             && self.is_answering(attempt.endpoint, attempt.departure.at)
     }
 

@@ -73,7 +73,7 @@ impl PendingRadiusRequest {
                 since: now,
                 token: request.token,
             },
-            deadline: now + request.patience,
+            deadline: now + request.timeout,
             request,
             queued_on: None,
             is_held_back: false,

@@ -67,7 +67,7 @@ fn login_request(token: u64, name: &str) -> RadiusRequest {
         groups: vec!["main".into()],
         purpose: AuthOrAccounting::Access,
         content: content(name),
-        patience: Duration::from_secs(20),
+        timeout: Duration::from_secs(20),
         wanted: None,
         lac: None,
     }
@@ -372,7 +372,7 @@ fn dead_server_is_skipped_and_then_tested_with_one_request() {
 fn longest_dead_server_is_tried_first_if_all_are_dead() {
     let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
     bench
-        .submit(RadiusRequest { patience: Duration::from_secs(29), ..login_request(1, "bob") })
+        .submit(RadiusRequest { timeout: Duration::from_secs(29), ..login_request(1, "bob") })
         .expect("taken");
     bench.run_for_seconds(29);
     assert_eq!(bench.health(), ["dead", "dead"]);
@@ -548,9 +548,9 @@ fn answer_at(bench: &mut ClientFixture, host: u32, seconds: u64) -> usize {
 #[test]
 fn queued_logins_with_little_patience_reach_the_backup() {
     let mut bench = ClientFixture::new(vec![EndpointSettings { tries: 1, ..server(1, 1) }, server(2, 2)]);
-    let patience = Duration::from_secs(3);
+    let timeout = Duration::from_secs(3);
     (0..100).for_each(|token| {
-        bench.submit(RadiusRequest { patience, ..login_request(token, "bob") }).expect("taken")
+        bench.submit(RadiusRequest { timeout, ..login_request(token, "bob") }).expect("taken")
     });
     assert_eq!(answer_at(&mut bench, 2, 3), 100);
 }

@@ -42,8 +42,8 @@ pub(crate) fn evict_half_open(shard: &ShardContext) {
         let evict = admission(shared).needs_place_of(source);
         if evict {
             shared.metrics.count(Counter::HalfOpenGaveWay);
-            let (tunnel, order) = (*tunnel, TunnelCommand::GiveWay);
-            shared.order_tunnel(tunnel, order);
+            let (tunnel, command) = (*tunnel, TunnelCommand::GiveWay);
+            shared.command_tunnel(tunnel, command);
         }
         !evict
     });

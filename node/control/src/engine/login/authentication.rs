@@ -75,7 +75,7 @@ pub(crate) fn begin(
         groups: groups.iter().map(|group| group.as_str().into()).collect(),
         purpose: AuthOrAccounting::Access,
         content,
-        patience: config.aaa.patience,
+        timeout: config.aaa.patience,
         wanted: Some(wanted),
         lac: tunnel.as_ref().map(|tunnel| tunnel.peer.ip()),
     };
@@ -85,7 +85,7 @@ pub(crate) fn begin(
         inbox.send(ShardInput::Session {
             tunnel: ids.0,
             session: ids.1,
-            order: SessionCommand::Judged(Box::new(answered)),
+            command: SessionCommand::Judged(Box::new(answered)),
         });
     };
     shard.emit(Output::AskRadius(Box::new(ask), Box::new(callback)));

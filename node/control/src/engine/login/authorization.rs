@@ -122,7 +122,7 @@ fn no_address(shared: &ControlPlaneState, error: &AllocationError) -> LoginDenia
 
 /// Ends a login at this node that is still negotiating, since a newer one has taken over its reservation.
 fn end_pending(shared: &ControlPlaneState, (tunnel, session): SessionIds) {
-    shared.order_session((tunnel, session), SessionCommand::Close(Why::Replaced));
+    shared.command_session((tunnel, session), SessionCommand::Close(Why::Replaced));
 }
 
 /// Applies the policies that the profile names.

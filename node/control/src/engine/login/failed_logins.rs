@@ -127,7 +127,7 @@ pub(crate) fn on_call_ended(shard: &ShardContext, ids: SessionIds) {
         purpose: AuthOrAccounting::Accounting,
         // With a log, a Stop that the server cannot store does not count against a server that answers others.
         content: content.with_log(Arc::default()),
-        patience: STOP_TIMEOUT,
+        timeout: STOP_TIMEOUT,
         wanted: None,
         lac: None,
     };

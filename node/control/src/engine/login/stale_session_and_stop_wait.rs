@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Table;
 use holdfast_cluster::records::SessionRow;
-use holdfast_cluster::table::Owed;
+use holdfast_cluster::table::PendingRecord;
 use holdfast_lns::admission::redial_throttle::ActiveCallGuard;
 use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::rows::session_kind::{PppRole, SessionKind};
@@ -210,16 +210,17 @@ impl StaleSessionCheck {
         let (shared, call) = (self.shared.clone(), self.call);
         Box::new(move |table| {
             let index = &shared.table.published().accounting.pending_stops;
-            let stored = stops.iter().filter_map(|sequence| table.owed(*sequence));
-            let matters = |stop: &Owed| {
+            let stored = stops.iter().filter_map(|sequence| table.pending_record(*sequence));
+            let matters = |stop: &PendingRecord| {
                 stop.session.id().is_some_and(|id| concerns(&shared, call, (stop.tunnel, id), &stop.session))
             };
             let pending =
                 Vec::from_iter(stored.filter(|stop| matters(stop) && index.wait_for(stop.sequence)));
-            let traffic = |stop: &&Arc<Owed>| match stop.traffic.filter(|_| pending.len() < STOPS_MAX) {
-                Some(traffic) => Usage { up: traffic.input_octets, down: traffic.output_octets },
-                None => Usage::UNKNOWN,
-            };
+            let traffic =
+                |stop: &&Arc<PendingRecord>| match stop.traffic.filter(|_| pending.len() < STOPS_MAX) {
+                    Some(traffic) => Usage { up: traffic.input_octets, down: traffic.output_octets },
+                    None => Usage::UNKNOWN,
+                };
             pending.iter().map(traffic).reduce(Usage::saturating_add)
         })
     }
@@ -290,6 +291,6 @@ pub(crate) fn broadcast_liveness(shared: &ControlPlaneState, ids: SessionIds) {
         facts.shared.note_received(u64::try_from(now).unwrap_or(u64::MAX));
     }
     if let Some(cluster) = &shared.cluster {
-        cluster.order_all(&EchoReplyNotice(ids).encode());
+        cluster.broadcast(&EchoReplyNotice(ids).encode());
     }
 }

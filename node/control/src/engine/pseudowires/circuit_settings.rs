@@ -125,14 +125,19 @@ pub(super) fn circuit(
     wire: &PseudowireConfig,
 ) -> PseudowireSettings {
     let index = shared.directory.circuits();
-    let mut row = EthernetRow::default();
-    (row.name, row.trunk, row.vlan) = (wire.name.clone(), wire.trunk.clone(), wire.vlan.unwrap_or(0).into());
-    (row.broadcast_rate, row.max_addresses, row.link_control) =
-        (wire.broadcast_rate, wire.max_addresses, wire.link_control);
-    row.generation = index.next_generation();
-    row.is_down = index.trunks().is_some_and(|trunks| trunks.is_down(&wire.attachment()));
-    row.static_id = wire.is_static().then(|| wire.receive_session_id.unwrap_or(0));
-    row.previous_cookie = wire.previous_cookie().as_bytes().to_vec();
+    let row = EthernetRow {
+        name: wire.name.clone(),
+        trunk: wire.trunk.clone(),
+        vlan: wire.vlan.unwrap_or(0).into(),
+        broadcast_rate: wire.broadcast_rate,
+        max_addresses: wire.max_addresses,
+        link_control: wire.link_control,
+        generation: index.next_generation(),
+        is_down: index.trunks().is_some_and(|trunks| trunks.is_down(&wire.attachment())),
+        static_id: wire.is_static().then(|| wire.receive_session_id.unwrap_or(0)),
+        previous_cookie: wire.previous_cookie().as_bytes().to_vec(),
+        ..EthernetRow::default()
+    };
     let policy =
         wire.policy.as_ref().and_then(|name| config.policies.iter().find(|policy| policy.name == *name));
     let of_lac = || config.lac_named(wire.lac.as_ref()?)?.cookie;

@@ -390,7 +390,7 @@ impl SessionEngine {
     fn query_stop(&self, login: u64, query: StopQuery) -> bool {
         let (shared, ids) = (self.shard.shared.clone(), self.ids());
         self.shard.shared.table.query(move |table| {
-            shared.order_session(ids, SessionCommand::EarlierStop { login, pending: query(table) });
+            shared.command_session(ids, SessionCommand::EarlierStop { login, pending: query(table) });
         })
     }
 

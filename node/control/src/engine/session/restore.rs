@@ -48,9 +48,9 @@ impl SessionEngine {
 
     /// Sends a command to the tunnel and sets a retry timer. The command can be lost if the table's queue is
     /// full or the tunnel is being restored.
-    fn ask_tunnel(&self, order: TunnelCommand) {
+    fn ask_tunnel(&self, command: TunnelCommand) {
         self.wake_at(Some(self.shard.now().monotonic + RETRY));
-        self.send_to_tunnel(order);
+        self.send_to_tunnel(command);
     }
 
     /// Restarts the session after the table has rejected a change. An open session continues without the
@@ -134,7 +134,7 @@ impl SessionEngine {
             }));
         }
         let (now, seed) = (self.shard.now(), self.shard.seed());
-        let Some(mut core) = catch_panic(|| Box::new(Session::born(now, config, row, proxy, seed))) else {
+        let Some(mut core) = catch_panic(|| Box::new(Session::restore(now, config, row, proxy, seed))) else {
             return self.on_panic();
         };
         ending.into_iter().for_each(|reason| core.give_reason(reason));

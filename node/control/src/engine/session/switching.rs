@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::limits::{NUMBERED_ONWARD_FROM, ONWARD_FROM};
-use holdfast_cluster::records::{Caller, Onward, Quota, Reason, SessionRow, Why};
+use holdfast_cluster::limits::{SEQUENCED_SWITCHING_FROM, SWITCHING_FROM};
+use holdfast_cluster::records::{Caller, NextLnsRow, Quota, Reason, SessionRow, Why};
 use holdfast_config::Config;
 use holdfast_io::inbound::is_terminate_request;
 use holdfast_lns::reason::{self, SessionEndCause};
@@ -102,7 +102,7 @@ impl SessionEngine {
     /// the session is not switched. `proxy` contains the user name, if the LAC sent one.
     pub(super) fn restore_switching(&mut self, row: &SessionRow, proxy: Option<&Proxy>) -> bool {
         let shared = self.shard.shared.clone();
-        let call = shared.directory.onward((self.tunnel, self.id));
+        let call = shared.directory.other_leg((self.tunnel, self.id));
         let existing = call.and_then(|call| shared.directory.session(call.0, call.1));
         if let (Some(call), Some(facts)) = (call, existing) {
             let attempt = SessionKind::of(&facts.row).caller().map_or(0, |(_, attempt)| attempt);
@@ -142,7 +142,7 @@ impl SessionEngine {
         let recorded = SessionKind::of(row).next_lns();
         if remembered.is_none()
             && recorded.is_none()
-            && next.is_some_and(|next| Config::is_ordered_by_radius(&next.profile))
+            && next.is_some_and(|next| Config::is_requested_by_radius(&next.profile))
         {
             // The user name and the time limits from RADIUS were lost with the failed node. Clear the call,
             // so that the subscriber dials again.
@@ -244,8 +244,8 @@ impl SessionEngine {
             return self.clear_switched(&denial.reason, &subscriber.user);
         }
         let least = match row.sequencing_required {
-            true => NUMBERED_ONWARD_FROM,
-            false => ONWARD_FROM,
+            true => SEQUENCED_SWITCHING_FROM,
+            false => SWITCHING_FROM,
         };
         let blocker = if shared.directory.passes().is_loop(row) {
             Some("switching loop: the same call has come back from another LNS twice")
@@ -297,8 +297,8 @@ impl SessionEngine {
         match command {
             C::FindTunnel => self.find_tunnel(),
             C::GiveUp(tunnel) => {
-                let order = TunnelCommand::GiveUpBrought((self.tunnel, self.id));
-                shared.order_tunnel(tunnel, order);
+                let command = TunnelCommand::GiveUpBrought((self.tunnel, self.id));
+                shared.command_tunnel(tunnel, command);
             }
             C::NotTaken { target, reason, is_silent } => self.on_next_lns_failed(&target, &reason, is_silent),
             C::Taken(call) => self.on_next_lns_accepted(call),
@@ -341,8 +341,8 @@ impl SessionEngine {
             session_id: ids.1.get().into(),
             attempt: passed.core.attempt(),
         };
-        let order = TunnelCommand::Bring(Box::new(OutboundCall { caller, dial }));
-        shared.order_tunnel(tunnel, order);
+        let command = TunnelCommand::Bring(Box::new(OutboundCall { caller, dial }));
+        shared.command_tunnel(tunnel, command);
     }
 
     /// Handles a deadline of the search, or a time limit of the session.
@@ -430,7 +430,7 @@ impl SessionEngine {
             endpoint = %next.peer,
             "subscriber switched to the next LNS"
         );
-        let next_lns = Onward { name: next.profile.to_string(), endpoint: Some(next.peer.into()) };
+        let next_lns = NextLnsRow { name: next.profile.to_string(), endpoint: Some(next.peer.into()) };
         passed.row = relayed_avps::switched_row(
             &passed.row,
             next_lns,

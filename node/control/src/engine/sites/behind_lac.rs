@@ -51,7 +51,7 @@ pub(super) fn call(
     let random = || shard.entropy.borrow_mut().next_u16();
     if may_call && attempts.backoff.dials(shard.now().monotonic, random()) {
         shared.metrics.count(Counter::SitesDialled);
-        shared.order_tunnel(tunnel, TunnelCommand::CallSite(site.name.clone()));
+        shared.command_tunnel(tunnel, TunnelCommand::CallSite(site.name.clone()));
     }
 }
 
@@ -84,7 +84,7 @@ pub(super) fn end(shard: &ShardContext, (tunnel, session): SessionIds) {
     match shared.directory.tunnel(tunnel).map(|facts| facts.initiator) {
         Some(Initiator::Local) => close(shard, tunnel),
         Some(Initiator::Peer) if runs_on_shard(shard, tunnel) => {
-            shared.order_tunnel(tunnel, TunnelCommand::ClearSite(session))
+            shared.command_tunnel(tunnel, TunnelCommand::ClearSite(session))
         }
         Some(Initiator::Peer) | None => {}
     }

@@ -60,18 +60,19 @@ impl TunnelEngine {
 
     pub(super) fn on_image(&mut self, image: &TunnelSnapshot) {
         // Two cores with the same generation could not distinguish the results of their proposals.
-        if self.generation.is_some_and(|generation| image.life <= generation) {
+        if self.generation.is_some_and(|generation| image.generation <= generation) {
             return;
         }
-        self.generation = Some(image.life);
+        self.generation = Some(image.generation);
         // An unchanged epoch means that the tunnel has had no other owner meanwhile, so a core that still
         // runs can continue.
-        let is_current = |core: &Tunnel| core.life().epoch() == image.life.epoch();
+        let is_current = |core: &Tunnel| core.generation().epoch() == image.generation.epoch();
         let (shared, id) = (self.shard.shared.clone(), self.id);
         let rival = |row: &SessionRow| shared_addresses::rival(&shared, id, row);
         match self.core.as_deref().is_some_and(is_current) {
-            true => self
-                .run(|core, now| core.take_generation(now, image.life, &image.row, &image.sessions, rival)),
+            true => self.run(|core, now| {
+                core.take_generation(now, image.generation, &image.row, &image.sessions, rival)
+            }),
             false => self.restore(image),
         }
     }
@@ -105,7 +106,7 @@ impl TunnelEngine {
         let params = RestoreParams {
             row,
             sessions: &image.sessions,
-            life: image.life,
+            generation: image.generation,
             seed: self.shard.seed(),
             accounting_prefix: self.shard.shared.table.published().incarnation(),
             max_sessions: config.l2tp.max_sessions_per_tunnel,
@@ -129,7 +130,7 @@ impl TunnelEngine {
         };
         self.negotiating = image.sessions.iter().filter(negotiating).filter_map(|row| row.id()).collect();
         let now = self.shard.now();
-        match catch_panic(|| Box::new(Tunnel::born(now, settings, &params))) {
+        match catch_panic(|| Box::new(Tunnel::restore(now, settings, &params))) {
             Some(mut core) => {
                 let (shared, tunnel) = (self.shard.shared.clone(), self.id);
                 if row.is_v3() {
@@ -212,7 +213,7 @@ impl TunnelEngine {
             image.sessions.iter().filter_map(|row| Some((row.id()?, SessionKind::of(row).caller()?)));
         for (session, (caller, _)) in switched {
             let directory = &self.shard.shared.directory;
-            let is_current = directory.onward(caller) == Some((self.id, session));
+            let is_current = directory.other_leg(caller) == Some((self.id, session));
             if !is_current || directory.session(caller.0, caller.1).is_none() {
                 self.clear_outbound_leg(session, None);
             }
@@ -222,8 +223,8 @@ impl TunnelEngine {
         if let Some(site) = site.filter(|_| self.initiator == Initiator::Local) {
             self.run(|core, now| sites::place_call(core, now, site));
         }
-        for order in std::mem::take(&mut self.waiting) {
-            self.execute_tunnel_command(order);
+        for command in std::mem::take(&mut self.waiting) {
+            self.execute_tunnel_command(command);
         }
     }
 }

@@ -237,7 +237,7 @@ fn ethernet_fast_path_needs_a_standalone_node_and_vlan_offload_disabled() {
     let member = start(false);
     member.note_trunks(usable(false));
     assert!(status(&member).contains("only on a node without a cluster"), "{}", status(&member));
-    assert_eq!(member.standing().cards, ["access", "core"]);
+    assert_eq!(member.standing().nics, ["access", "core"]);
 }
 
 #[test]

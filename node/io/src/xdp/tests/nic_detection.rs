@@ -135,11 +135,11 @@ pub(super) fn wait_for(fast: &FastPath, what: &str, condition: impl Fn(&FastPath
 }
 
 pub(super) fn is_fully_active(status: &FastPathStatus) -> bool {
-    status.cards == ["access", "core"] && status.why.is_none()
+    status.nics == ["access", "core"] && status.why.is_none()
 }
 
 pub(super) fn is_off(status: &FastPathStatus) -> bool {
-    status.cards.is_empty()
+    status.nics.is_empty()
 }
 
 /// Sends a subscriber's packet from the LAC to the MAC address `own`. Returns the frame that reaches the
@@ -162,7 +162,7 @@ pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<
 #[ignore = "needs root: run by the test command"]
 fn nics_are_detected_and_a_recreated_nic_is_used_again() {
     let (far, fast) = build_and_start(&["lac", "isp"]);
-    wait_for(&fast, "open towards the internet", |status| status.cards == ["core"]);
+    wait_for(&fast, "open towards the internet", |status| status.nics == ["core"]);
     add_session(&fast);
     wait_for(&fast, "on", is_fully_active);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
@@ -297,13 +297,13 @@ fn nic_is_used_only_while_its_next_hop_answers_probes() {
         wait_for(&fast, "on, as the kernel says that it works", is_fully_active);
         return;
     }
-    wait_for(&fast, "half of it", |status| status.cards == ["access"]);
+    wait_for(&fast, "half of it", |status| status.nics == ["access"]);
     let text = wait_for(&fast, "no answer", |status| status.why.is_some());
     assert!(text.contains("core: 203.0.113.2 has not answered"), "{text}");
     far.run(|| shell("ip addr add 203.0.113.2/24 dev isp"));
     wait_for(&fast, "on", is_fully_active);
     far.run(|| shell("ip addr del 203.0.113.2/24 dev isp"));
-    wait_for(&fast, "closed again", |status| status.cards == ["access"]);
+    wait_for(&fast, "closed again", |status| status.nics == ["access"]);
 }
 
 /// Without GRO, a veth peer silently drops XDP-redirected frames.
@@ -313,7 +313,7 @@ fn nic_whose_peer_drops_redirected_frames_is_not_used() {
     let (far, fast) = build_and_start(&["lac"]);
     add_session(&fast);
     let text = wait_for(&fast, "closed", |status| {
-        let is_closed = !status.cards.iter().any(|nic| nic == "core");
+        let is_closed = !status.nics.iter().any(|nic| nic == "core");
         is_closed && status.why.as_ref().is_some_and(|why| why.contains("core: "))
     });
     // Linux 6.3 and later report this. On older kernels, the ARP probe detects it.

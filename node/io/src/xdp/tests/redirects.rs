@@ -34,7 +34,7 @@ fn cpu_without_a_transmit_queue_uses_the_slow_path() {
     let fast = start();
     fast.wait_until_loaded();
     add_session(&fast);
-    wait_for(&fast, "on", |status| status.cards.len() == 2);
+    wait_for(&fast, "on", |status| status.nics.len() == 2);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
     let set_queues = |queues| {
         shell(&format!("ethtool -L {SIMULATED_NIC} tx {queues}"));

@@ -20,8 +20,8 @@ fn switched_frames_are_relayed_unchanged() {
         .status();
     assert!(done.expect("ip").success());
     let ids = [(4, 11), (5, 12)].map(|(tunnel, session)| (tunnel_id(tunnel), session_id(session)));
-    bed.apply(TableUpdate::Onward(ids[0], Some(ids[1])));
-    bed.apply(TableUpdate::Onward(ids[1], Some(ids[0])));
+    bed.apply(TableUpdate::OtherLeg(ids[0], Some(ids[1])));
+    bed.apply(TableUpdate::OtherLeg(ids[1], Some(ids[0])));
 
     // An LCP Echo-Request: PPP control frames are switched on the fast path too.
     let frame = [0xff, 3, 0xc0, 0x21, 9, 1, 0, 8, 1, 2, 3, 4];

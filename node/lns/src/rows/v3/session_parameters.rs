@@ -40,12 +40,14 @@ impl CookieLength {
 impl DialSettings {
     /// The session to request. `random` becomes its cookie.
     pub fn pseudowire(&self, random: u64) -> Pseudowire {
-        let mut wire = Pseudowire::default();
-        wire.remote_end_id = remote_end_id(&self.remote_end_id);
-        wire.receive = Format {
-            cookie: self.cookie.cookie(random),
-            sublayer: self.sequencing,
-            sequencing: self.sequencing,
+        let mut wire = Pseudowire {
+            remote_end_id: remote_end_id(&self.remote_end_id),
+            receive: Format {
+                cookie: self.cookie.cookie(random),
+                sublayer: self.sequencing,
+                sequencing: self.sequencing,
+            },
+            ..Pseudowire::default()
         };
         // The lowest tie breaker wins. Our request must win, because this side could not serve the peer's
         // request for the same circuit.

@@ -3,7 +3,7 @@
 use std::assert_matches;
 use std::time::Duration;
 
-use holdfast_cluster::Life;
+use holdfast_cluster::Generation;
 use holdfast_cluster::commands::session_change::Change;
 use holdfast_protocol::avp::Context;
 use holdfast_protocol::header::{self, Packet};
@@ -92,7 +92,7 @@ impl TunnelPair {
             for command in commands {
                 match command {
                     Command::Transmit(datagram) => self.deliver_to_remote(&datagram, &mut events),
-                    Command::Propose(change) => {
+                    Command::Propose(change, _) => {
                         let window = change.update.as_ref().and_then(|update| update.peer_window);
                         self.row.peer_window = window.unwrap_or(self.row.peer_window);
                         for change in change.sessions.iter().filter_map(|session| session.change.clone()) {
@@ -101,7 +101,7 @@ impl TunnelPair {
                                 Change::Remove(remove) => self.removed.extend(remove.reason),
                             }
                         }
-                        self.ours.handle_verdict(NOW, change.revision, None);
+                        self.ours.handle_result(NOW, change.revision, None);
                     }
                     Command::NotBrought { caller, .. } => self.not_placed.push(caller),
                     _ => {}
@@ -156,12 +156,12 @@ fn restore_tunnel(row: &TunnelRow, sessions: &[std::sync::Arc<SessionRow>], secr
         v3: None,
         row,
         sessions,
-        life: Life::new(1),
+        generation: Generation::new(1),
         seed: 1.into(),
         accounting_prefix: 1,
         max_sessions: 2,
     };
-    Tunnel::born(NOW, settings(secret), &params)
+    Tunnel::restore(NOW, settings(secret), &params)
 }
 
 fn lns_at(port: u16) -> SocketAddr {
@@ -266,7 +266,7 @@ fn s_203_queued_calls_fail_when_the_lns_never_answers() {
     pair.ours.close(NOW, ResultCode::new(1), terminate_cause::LOST_CARRIER);
     while let Some(command) = pair.ours.poll_output() {
         match command {
-            Command::Propose(change) => pair.ours.handle_verdict(NOW, change.revision, None),
+            Command::Propose(change, _) => pair.ours.handle_result(NOW, change.revision, None),
             Command::NotBrought { caller, reason } => {
                 assert_eq!(reason.why(), Why::OnwardSilent);
                 pair.not_placed.push(caller);
@@ -300,7 +300,7 @@ fn s_204_restore_clears_unanswered_calls_and_keeps_connected_ones() {
     let commands: Vec<Command> = std::iter::from_fn(|| ours.poll_output()).collect();
     assert!(!commands.iter().any(|command| matches!(command, Command::StartSession { .. })), "no PPP here");
     let removed = commands.iter().find_map(|command| match command {
-        Command::Propose(change) => change.sessions.first().map(|session| session.id()),
+        Command::Propose(change, _) => change.sessions.first().map(|session| session.id()),
         _ => None,
     });
     assert_eq!(removed, Some(waiting.id()));
@@ -382,12 +382,12 @@ fn s_208_tunnel_that_loses_the_tie_break_closes_silently() {
             v3: None,
             row: &TunnelRow { revision: 1, ..row.clone() },
             sessions: &[],
-            life: Life::new(1),
+            generation: Generation::new(1),
             seed: 1.into(),
             accounting_prefix: 1,
             max_sessions: 2,
         };
-        let mut ours = Tunnel::born(NOW, with(5), &params);
+        let mut ours = Tunnel::restore(NOW, with(5), &params);
         ours.dial_out(NOW, site(), None);
         while ours.poll_output().is_some() {}
         let Ok(Message::Sccrq(mut sccrq)) =
@@ -430,7 +430,7 @@ fn s_212_site_to_site_call_is_resumed_after_failover_without_redialling() {
     restored.dial_out(NOW, site(), None);
     let commands: Vec<Command> = std::iter::from_fn(|| restored.poll_output()).collect();
     let is_first = matches!(&commands[0], Command::StartSession { proxy: None, .. });
-    let changes = commands.iter().any(|command| matches!(command, Command::Propose(_)));
+    let changes = commands.iter().any(|command| matches!(command, Command::Propose(_, _)));
     assert!(is_first && !changes, "{commands:?}");
     // The remote LNS clears the call, so the tunnel is closed.
     let call = id(40);

@@ -58,9 +58,9 @@ impl Overloaded {
         let mut changes = 0;
         while let Some(command) = self.tunnel.poll_output() {
             match command {
-                Command::Propose(change) | Command::ProposeExtended(change, _) => {
+                Command::Propose(change, _) => {
                     (changes, self.rows) = (changes + 1, self.rows + change.sessions.len());
-                    self.tunnel.handle_verdict(self.now, change.revision, None);
+                    self.tunnel.handle_result(self.now, change.revision, None);
                 }
                 Command::Transmit(octets) => {
                     self.sent

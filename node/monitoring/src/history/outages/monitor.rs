@@ -233,7 +233,7 @@ impl OutageMonitor {
             }
             SessionKind::Terminated => AcceptedBy::LocalUsers,
             SessionKind::Switched(SwitchedCallLeg::Inbound(next))
-                if Config::is_ordered_by_radius(&next.name) =>
+                if Config::is_requested_by_radius(&next.name) =>
             {
                 AcceptedBy::RadiusAndNextLns
             }
@@ -352,7 +352,7 @@ impl OutageMonitor {
     fn send(&self, message: &Message) {
         if let Some(members) = &self.common.members {
             let bytes = serde_json::to_vec(message).expect("a message has only strings and numbers");
-            members.peers().order_all(&Topic::Outages.encode(&bytes));
+            members.peers().broadcast(&Topic::Outages.encode(&bytes));
         }
     }
 }

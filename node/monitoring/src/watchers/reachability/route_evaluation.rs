@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use holdfast_cluster::ways::Found;
+use holdfast_cluster::reachability::Found;
 use holdfast_io::anycast::bird_client::BgpNeighbours;
 use holdfast_io::netlink;
 

@@ -5,7 +5,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use holdfast_cluster::ways::Sample;
+use holdfast_cluster::reachability::Sample;
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_io::anycast::bird_client::{BgpNeighbours, BirdClient};

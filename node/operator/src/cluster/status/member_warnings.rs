@@ -43,7 +43,7 @@ pub(super) fn member_conditions(
     membership_mismatches(config, group)
         .chain(table_version_warning(table_version, nodes).map(|text| Code::TableVersionHeld.with(text)))
         .chain(each(Code::MemberNoRoute, &no_route_warning))
-        .chain(unresponsive_warnings(nodes, members.is_lonely() || is_frozen, |node| {
+        .chain(unresponsive_warnings(nodes, members.lacks_quorum() || is_frozen, |node| {
             members.has_announced_stop(node)
         }))
         .chain(each(Code::MemberDiskFull, &|node| members.is_full(node.id).then(|| disk_full_warning(node))))
@@ -54,7 +54,7 @@ pub(super) fn member_conditions(
             health_warnings::failure_timeout_warning(&members.timing(), table_version)
                 .map(|text| Code::FailureTimeout.with(text)),
         )
-        .chain(members.way_warnings())
+        .chain(members.route_warnings())
         .collect()
 }
 
@@ -140,8 +140,8 @@ pub(super) fn local_conditions(
     let others = problems.filter(|one| {
         !matches!(
             one,
-            ServiceProblem::NoWayToLacs
-                | ServiceProblem::NoWayToCore
+            ServiceProblem::NoRouteToLacs
+                | ServiceProblem::NoRouteToCore
                 | ServiceProblem::Stalling
                 | ServiceProblem::Hung
                 | ServiceProblem::Unfit(_)

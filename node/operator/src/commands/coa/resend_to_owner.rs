@@ -32,14 +32,14 @@ pub(super) async fn send_to_owners_and_wait(
     let end = request.is_disconnect();
     let mut waiting = Vec::new();
     for (ids, row) in found {
-        let order = RemoteSessionCommand::new(*ids, row, change.clone(), end);
-        waiting.push((*ids, row, order));
+        let command = RemoteSessionCommand::new(*ids, row, change.clone(), end);
+        waiting.push((*ids, row, command));
     }
     let mut next = Instant::now();
     loop {
         let mut still = Vec::new();
-        for (ids, row, order) in waiting {
-            match session_commands::outcome(&shared.engine, &order) {
+        for (ids, row, command) in waiting {
+            match session_commands::outcome(&shared.engine, &command) {
                 Some(RemoteCommandOutcome::Done) => log(ids, row, end),
                 Some(RemoteCommandOutcome::Gone)
                     if has_expired(shared, row, change) || is_used_up(shared, ids, row, change) =>
@@ -58,7 +58,7 @@ pub(super) async fn send_to_owners_and_wait(
                     );
                     return Err(NakReason::new(ErrorCause::ResourcesUnavailable, why).into());
                 }
-                None => still.push((ids, row, order)),
+                None => still.push((ids, row, command)),
             }
         }
         waiting = still;
@@ -73,7 +73,7 @@ pub(super) async fn send_to_owners_and_wait(
         if now >= next {
             next = now + RESEND_INTERVAL;
             request.mark_sent_to_owner();
-            waiting.iter().for_each(|(_, _, order)| session_commands::send(&shared.engine, order));
+            waiting.iter().for_each(|(_, _, command)| session_commands::send(&shared.engine, command));
         }
         sleep(POLL_INTERVAL).await;
     }

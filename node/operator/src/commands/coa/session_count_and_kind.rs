@@ -4,7 +4,7 @@
 use holdfast_aaa::coa::acl_merge::ReplacedFilterScopes;
 use holdfast_aaa::coa::{ErrorCause, NakReason, Request, immutable_attributes};
 use holdfast_aaa::radius::classification::ClassifiedAttribute;
-use holdfast_cluster::limits::{EXPIRY_FROM, ORDERS_FROM};
+use holdfast_cluster::limits::{COA_REQUESTS_FROM, EXPIRY_FROM};
 use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
@@ -34,8 +34,8 @@ pub(super) fn plan(
     let end = request.is_disconnect();
     let has_effect = end || !change.is_empty();
     let most = if end { SESSIONS_MAX } else { 1 };
-    if shared.table.published().version() >= ORDERS_FROM && !end {
-        change.order = request.mark();
+    if shared.table.published().version() >= COA_REQUESTS_FROM && !end {
+        change.request = request.mark();
     }
     if found.is_empty() {
         let why = "no session matches all identification attributes";
@@ -63,7 +63,7 @@ pub(super) fn plan(
             "the session is switched to another LNS, and only that LNS can apply rate limits and filters";
         return Err(NakReason::new(ErrorCause::UnsupportedAttribute, why));
     }
-    if change.order.is_some() && found.iter().all(|(_, row)| change.is_in(row)) {
+    if change.request.is_some() && found.iter().all(|(_, row)| change.is_in(row)) {
         // Another node has received the same request, and it is already applied.
         shared.metrics.count(Counter::CoaRepeated);
         return Ok((Vec::new(), change));

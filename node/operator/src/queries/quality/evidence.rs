@@ -128,7 +128,8 @@ fn sample_lacs(shared: &NodeHandles, own: SessionIds) -> Vec<SampledLac> {
     }
     shared.directory.for_each_session(|ids, facts| {
         if let Some(at) = by_tunnel.get(&ids.0) {
-            let is_measured = || facts.is_probed && !facts.is_connecting && facts.shared.onward().is_none();
+            let is_measured =
+                || facts.is_probed && !facts.is_connecting && facts.shared.other_leg().is_none();
             samples[*at].1.offer(pack_session_ids(ids), || ids != own && is_measured());
         }
     });

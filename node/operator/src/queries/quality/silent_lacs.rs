@@ -75,7 +75,7 @@ fn sample(shared: &NodeHandles, lacs: &BTreeMap<TunnelId, usize>) -> BTreeMap<us
     shared.directory.for_each_session(|ids, facts| {
         let Some(lines) = lacs.get(&ids.0).map(|at| samples.entry(*at).or_default()) else { return };
         let has_place = lines.len() < SAMPLED_LINES || lines.last() > Some(&(ids.1.get(), ids));
-        if has_place && !facts.is_connecting && facts.shared.onward().is_none() {
+        if has_place && !facts.is_connecting && facts.shared.other_leg().is_none() {
             lines.insert((ids.1.get(), ids));
             (lines.len() > SAMPLED_LINES).then(|| lines.pop_last());
         }

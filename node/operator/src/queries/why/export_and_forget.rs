@@ -50,10 +50,10 @@ pub(crate) async fn forget(shared: &Arc<NodeHandles>, user: &str) -> Result<Repl
         return Err(ApiError::new(ErrorCode::BadRequest, "the user name is empty"));
     }
     let (report, forgotten) = oneshot::channel();
-    let order = HistoryEvent::Forget(name.to_vec(), Some(report));
-    shared.table.published().calls_over.note(&shared.metrics, order);
+    let event = HistoryEvent::Forget(name.to_vec(), Some(report));
+    shared.table.published().calls_over.note(&shared.metrics, event);
     let missing = shared.members.as_ref().map_or_else(Vec::new, |members| {
-        members.peers().order_all(&call_history_messages::encode_forget(name));
+        members.peers().broadcast(&call_history_messages::encode_forget(name));
         let (me, connected) = (shared.config.load().node.id, members.peers().connected());
         let all = members.group().all().into_iter();
         all.filter(|node| *node != me && !connected.contains(node)).collect()

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::ways::Extent;
+use holdfast_cluster::reachability::Extent;
 use serde::{Deserialize, Serialize};
 
 /// A frozen member exits once a running member has forwarded for this long. It waits because the running

@@ -38,11 +38,11 @@ impl Members {
     /// Describes whether the voter `node` could stand in for `other`. A problem that both have, such as a
     /// missing route, is ignored, because `node` would be no worse.
     fn voter(&self, node: NodeId, other: NodeId) -> Voter {
-        let other_reach = self.ways(other);
+        let other_reach = self.reachability(other);
         let applied = self.applied();
         let furthest = applied.values().copied().max().unwrap_or_default();
         let behind = furthest.saturating_sub(applied.get(&node).copied().unwrap_or_default());
-        let (is_witness, reach) = (self.is_witness(node), self.ways(node));
+        let (is_witness, reach) = (self.is_witness(node), self.reachability(node));
         let problem = match () {
             () if !self.is_alive(node) => Some("does not answer"),
             () if behind > BEHIND_MAX => Some("has not caught up yet"),

@@ -35,7 +35,7 @@ fn frames_arrive_in_order_and_datagrams_arrive_in_both_directions() {
     for (here, remote) in [(0, 1), (1, 0)] {
         let (me, you) = (here as u64 + 1, remote as u64 + 1);
         let mut expected =
-            vec![relay(), Frame::Order(vec![1]), Frame::Counters(Vec::new()), anchored_packet(1)];
+            vec![relay(), Frame::Message(vec![1]), Frame::Counters(Vec::new()), anchored_packet(1)];
         expected.extend((0..500_u32).map(|n| Frame::Raft(n.to_be_bytes().repeat(n as usize))));
         expected.push(Frame::Raft(vec![9; LONG_OCTETS_MIN]));
         for frame in &expected {
@@ -60,13 +60,13 @@ fn frames_arrive_in_order_and_datagrams_arrive_in_both_directions() {
 fn oversized_frames_and_frames_for_unconnected_nodes_are_dropped() {
     let world = TestCluster::new(2);
     let node = world.start(1, 1);
-    assert!(!node.handle.send(NodeId::new(2), Frame::Order(vec![1])));
-    assert!(!node.handle.send(NodeId::new(3), Frame::Order(vec![1])));
+    assert!(!node.handle.send(NodeId::new(2), Frame::Message(vec![1])));
+    assert!(!node.handle.send(NodeId::new(3), Frame::Message(vec![1])));
     assert!(!node.handle.send_datagram(NodeId::new(2), vec![1]));
     assert_eq!(node.count(Counter::PeersFramesUnreachable), 2);
     let _other = world.start(2, 1);
     wait_until("connected", || node.connected() == [2]);
-    assert!(!node.handle.send(NodeId::new(2), Frame::Order(vec![0; FRAME_OCTETS_MAX])));
+    assert!(!node.handle.send(NodeId::new(2), Frame::Message(vec![0; FRAME_OCTETS_MAX])));
     assert!(!node.handle.send(NodeId::new(2), Frame::Raft(vec![0; RAFT_OCTETS_MAX + 1])));
     assert!(!node.handle.send_datagram(NodeId::new(2), vec![0; DATAGRAM_OCTETS_MAX + 1]));
     assert_eq!(node.count(Counter::PeersFramesDropped), 2);
@@ -116,10 +116,10 @@ fn member_is_reported_down_and_reconnects_after_a_restart() {
         wait_until("up again", || node.events.has(&RecordedPeerEvent::Up(3, 2)));
     }
     wait_until("up there", || third.connected() == [1, 2]);
-    assert!(nodes[0].handle.send(NodeId::new(3), Frame::Order(vec![3])));
+    assert!(nodes[0].handle.send(NodeId::new(3), Frame::Message(vec![3])));
     assert!(nodes[0].handle.send_datagram(NodeId::new(3), vec![3]));
     wait_until("frame and datagram", || {
-        third.events.has(&RecordedPeerEvent::Frame(1, Frame::Order(vec![3])))
+        third.events.has(&RecordedPeerEvent::Frame(1, Frame::Message(vec![3])))
             && third.events.has(&RecordedPeerEvent::Datagram(1, vec![3]))
     });
     let downs = |node: u64| {
@@ -166,9 +166,9 @@ fn stalled_peer_has_a_bounded_queue_and_is_disconnected() {
     }
     assert!(first.handle.status()[1].queued_octets <= QUEUE_OCTETS_MAX);
     assert!(first.count(Counter::PeersFramesDropped) > 0 && first.metrics.hits(Limit::PeerQueue) > 0);
-    assert!(first.handle.send(NodeId::new(2), Frame::Order(vec![1])));
+    assert!(first.handle.send(NodeId::new(2), Frame::Message(vec![1])));
     wait_until("node 2 receives the frame", || {
-        second.events.has(&RecordedPeerEvent::Frame(1, Frame::Order(vec![1])))
+        second.events.has(&RecordedPeerEvent::Frame(1, Frame::Message(vec![1])))
     });
     wait_until("dropped", || first.events.has(&RecordedPeerEvent::Down(3, false)));
     assert!(!first.events.has(&RecordedPeerEvent::Down(3, true)), "it still listens");
@@ -208,7 +208,7 @@ fn members_can_be_added_removed_and_readdressed_at_run_time() {
             && nodes.iter().all(|node| node.count(Counter::PeersLost) == 1)
     });
     assert_eq!((nodes[0].connected(), nodes[1].connected()), (vec![2], vec![1]));
-    assert!(!nodes[0].handle.send(NodeId::new(3), Frame::Order(vec![1])));
+    assert!(!nodes[0].handle.send(NodeId::new(3), Frame::Message(vec![1])));
     wait_until("node 3 is rejected as unknown", || nodes[0].count(Counter::PeersRefusedNode) > 0);
     // A removed member can be added again.
     told(&world.members);

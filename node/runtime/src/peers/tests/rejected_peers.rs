@@ -32,11 +32,11 @@ fn start_first_two(world: &TestCluster) -> [RunningMember; 2] {
 #[track_caller]
 fn assert_still_connected(nodes: &[RunningMember], mark: u8) {
     for (here, to) in [(0, 2), (1, 1)] {
-        assert!(nodes[here].handle.send(NodeId::new(to), Frame::Order(vec![mark])));
+        assert!(nodes[here].handle.send(NodeId::new(to), Frame::Message(vec![mark])));
     }
     for (remote, from) in [(1, 1), (0, 2)] {
         wait_until("the other member", || {
-            nodes[remote].events.has(&RecordedPeerEvent::Frame(from, Frame::Order(vec![mark])))
+            nodes[remote].events.has(&RecordedPeerEvent::Frame(from, Frame::Message(vec![mark])))
         });
     }
     assert!(nodes.iter().all(|node| {

@@ -41,7 +41,7 @@ impl TableEngine {
                     self.notify_inbound_leg(caller, attempt, Err(reason));
                 }
                 None => {
-                    let call = self.forwarding.directory().onward((*tunnel, *session));
+                    let call = self.forwarding.directory().other_leg((*tunnel, *session));
                     call.into_iter().for_each(|call| self.clear_call(call, reason.clone()));
                 }
             },
@@ -51,15 +51,19 @@ impl TableEngine {
 
     fn notify_inbound_leg(&self, caller: SessionIds, attempt: u32, outcome: Result<SessionIds, Arc<Reason>>) {
         if self.published.owns(caller.0) {
-            let order = SessionCommand::Onwards(Box::new(OutboundCallResult { attempt, outcome }));
-            self.shard_of(caller.0).send(ShardInput::Session { tunnel: caller.0, session: caller.1, order });
+            let command = SessionCommand::OutboundCall(Box::new(OutboundCallResult { attempt, outcome }));
+            self.shard_of(caller.0).send(ShardInput::Session {
+                tunnel: caller.0,
+                session: caller.1,
+                command,
+            });
         }
     }
 
     fn clear_call(&self, (tunnel, session): SessionIds, reason: Option<Arc<Reason>>) {
         if self.published.owns(tunnel) {
-            let order = TunnelCommand::ClearBrought(session, reason);
-            self.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, order });
+            let command = TunnelCommand::ClearBrought(session, reason);
+            self.shard_of(tunnel).send(ShardInput::Tunnel { tunnel, command });
         }
     }
 }

@@ -27,7 +27,7 @@ impl PathMtuLookup {
     }
 
     /// The key of a tunnel's path.
-    pub fn way(tunnel: &TunnelIndexEntry) -> PathKey {
+    pub fn key(tunnel: &TunnelIndexEntry) -> PathKey {
         let local = tunnel.local.map(|local| local.ip());
         (local, tunnel.peer.ip(), tunnel.profile.clone())
     }
@@ -36,7 +36,7 @@ impl PathMtuLookup {
     /// profile's `path_mtu` for the carrier's network, minus the IPsec overhead. Returns `None` if neither is
     /// known.
     pub fn mtu(&mut self, tunnel: &TunnelIndexEntry) -> Option<u16> {
-        let (local, ..) = Self::way(tunnel);
+        let (local, ..) = Self::key(tunnel);
         let routed = self.probe.mtu(local, tunnel.peer).ok();
         let config = self.config.load();
         let profile = config.lac_named(

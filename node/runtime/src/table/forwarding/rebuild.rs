@@ -55,7 +55,7 @@ impl ForwardingUpdater {
         self.directory.lines().retain(exists);
         self.directory.circuits().retain_rows(exists);
         for caller in self.directory.prune_outbound_legs(exists) {
-            self.dataplane.update(TableUpdate::Onward(caller, None));
+            self.dataplane.update(TableUpdate::OtherLeg(caller, None));
         }
         for (tunnel, session) in sessions {
             self.remove_session(tunnel, session);
@@ -103,8 +103,9 @@ impl ForwardingUpdater {
     fn put_sessions(&mut self, table: &Table) {
         let mut sessions = Vec::with_capacity(table.session_count());
         for (id, tunnel) in table.tunnels() {
-            sessions
-                .extend(tunnel.extended_sessions().map(|(session, row, list)| ((id, session), row, list)));
+            sessions.extend(
+                tunnel.sessions_with_extensions().map(|(session, row, list)| ((id, session), row, list)),
+            );
         }
         sessions.sort_by_cached_key(|(ids, row, _)| {
             panics::note_rebuild(Some(ids.0));

@@ -203,7 +203,7 @@ impl ForwardingUpdater {
                 self.directory.put_outbound_leg(caller, attempt, ids);
             }
             if let Some(call) = outdated {
-                self.dataplane.update(TableUpdate::Onward(call, None));
+                self.dataplane.update(TableUpdate::OtherLeg(call, None));
             }
         }
     }
@@ -212,12 +212,12 @@ impl ForwardingUpdater {
     fn connect_legs(&self, ids: SessionIds, row: &SessionRow) {
         let inbound = SessionKind::of(row).caller();
         let caller = inbound.map_or(ids, |(caller, _)| caller);
-        let call = self.directory.onward(caller);
+        let call = self.directory.other_leg(caller);
         let call = call.filter(|call| inbound.is_none() || *call == ids);
         let exists = |(tunnel, session)| self.directory.session(tunnel, session).is_some();
         if let Some(call) = call.filter(|call| exists(*call) && exists(caller)) {
-            self.dataplane.update(TableUpdate::Onward(caller, Some(call)));
-            self.dataplane.update(TableUpdate::Onward(call, Some(caller)));
+            self.dataplane.update(TableUpdate::OtherLeg(caller, Some(call)));
+            self.dataplane.update(TableUpdate::OtherLeg(call, Some(caller)));
         }
     }
 

@@ -416,7 +416,7 @@ impl TunnelSessionIndex {
     }
 
     /// Returns the outbound call of a switched session, which may still be in setup.
-    pub fn onward(&self, session: SessionIds) -> Option<SessionIds> {
+    pub fn other_leg(&self, session: SessionIds) -> Option<SessionIds> {
         self.switched.get(&session).map(|known| known.1)
     }
 
@@ -513,7 +513,7 @@ impl TunnelSessionIndex {
     }
 
     /// Returns the path MTU to each LAC in bytes, as the minimum over its tunnels.
-    pub fn ways(&self) -> BTreeMap<IpAddr, u16> {
+    pub fn path_mtus(&self) -> BTreeMap<IpAddr, u16> {
         let mut mtus = BTreeMap::new();
         for facts in &self.tunnels {
             let mtu = mtus.entry(facts.peer.ip()).or_insert(UNLIMITED);

@@ -58,7 +58,7 @@ impl NasIndex {
         [Some(session), None].into_iter().find_map(|row| self.rows.get(&(tunnel, row)).map(|nas| nas.clone()))
     }
 
-    /// See [`Table::owed_extensions`].
+    /// See [`Table::pending_extensions`].
     pub(crate) fn of_record(&self, sequence: u64) -> Extensions {
         self.records.lock().get(&sequence).cloned().unwrap_or_default()
     }
@@ -103,9 +103,9 @@ impl NasIndex {
         // No effect reports that a record was delivered. Each sweep removes at least half of the entries, so the
         // cost per record is constant.
         if records.len() > 2 * table.outbox_len() {
-            records.retain(|sequence, _| table.owed(*sequence).is_some());
+            records.retain(|sequence, _| table.pending_record(*sequence).is_some());
         }
-        match table.owed_extensions(sequence) {
+        match table.pending_extensions(sequence) {
             Some(list) => records.insert(sequence, list.clone()),
             None => records.remove(&sequence),
         };

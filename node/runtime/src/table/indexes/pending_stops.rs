@@ -77,7 +77,7 @@ impl PendingStopIndex {
                 state.read_outbox(table);
                 state.terminating.remove((*tunnel, *session));
             }
-            Effect::AccountingOwed { .. } => self.0.lock().read_outbox(table),
+            Effect::RecordQueued { .. } => self.0.lock().read_outbox(table),
             _ => {}
         }
     }
@@ -100,13 +100,13 @@ impl State {
         // cost per record is constant.
         if self.stops.users.len() > 2 * table.outbox_len() {
             let delivered =
-                self.stops.users.keys().copied().filter(|sequence| table.owed(*sequence).is_none());
+                self.stops.users.keys().copied().filter(|sequence| table.pending_record(*sequence).is_none());
             Vec::from_iter(delivered).into_iter().for_each(|sequence| self.remove_stop(sequence));
         }
         for stop in table.outbox_from(self.next).filter(|record| record.kind == AccountingKind::Stop) {
             self.stops.insert(stop.sequence, &stop.session);
         }
-        self.next = table.next_owed();
+        self.next = table.next_record();
     }
 
     fn remove_stop(&mut self, sequence: u64) {

@@ -189,7 +189,7 @@ impl FailureDetector {
     /// Records that an Assign proposal was decided or lost. `applied` is the last applied log index at that
     /// time.
     pub(crate) fn assign_decided(&mut self, from: NodeId, applied: u64) {
-        self.core.handle_verdict(from, applied);
+        self.core.handle_result(from, applied);
     }
 
     /// Reports a decided failover for the timeline, if it has taken effect.
@@ -211,7 +211,7 @@ impl FailureDetector {
                 liveness::Output::Back(node) => {
                     tracing::info!(target: LOG_TARGET, node = node.get(), "a member is responding")
                 }
-                liveness::Output::Lonely(no_quorum) => {
+                liveness::Output::LacksQuorum(no_quorum) => {
                     self.members.lacks_quorum.store(no_quorum, Relaxed);
                     log_quorum_change(no_quorum);
                 }

@@ -74,7 +74,7 @@ impl PeerDispatcher {
     fn dispatch(&self, from: NodeId, kind: MessageKind, message: &[u8]) -> Option<()> {
         use MessageKind as Kind;
         let (state, published) = (&self.peer_state, self.table.published());
-        let queued = |has_room: bool| self.metrics.add(Counter::OrdersDropped, u64::from(!has_room));
+        let queued = |has_room: bool| self.metrics.add(Counter::CommandsDropped, u64::from(!has_room));
         let record = |event| published.calls_over.note(&self.metrics, event);
         match kind {
             Kind::Disconnect => self.deliver(Some(relay_codec::decode_disconnect(message)?), 0),
@@ -127,12 +127,12 @@ impl PeerDispatcher {
         self.table.from_peer(PeerNotification::Probe(from, octets));
     }
 
-    fn on_hand_over(&self, from: NodeId, order: pending_handovers::HandoverMessage) {
-        match order {
+    fn on_hand_over(&self, from: NodeId, message: pending_handovers::HandoverMessage) {
+        match message {
             pending_handovers::HandoverMessage::Stopping => self.peer_state.set_stopping(from, true),
             pending_handovers::HandoverMessage::Drained => self.peer_state.handle_drain(),
-            pending_handovers::HandoverMessage::HandOver(order) => {
-                if !self.peer_state.handovers.push(order) {
+            pending_handovers::HandoverMessage::HandOver(message) => {
+                if !self.peer_state.handovers.push(message) {
                     tracing::warn!(
                         target: LOG_TARGET,
                         from = from.get(),
@@ -177,7 +177,7 @@ impl PeerEventHandler for PeerDispatcher {
                 let spread = usize::from(relayed.from.port());
                 self.deliver(relay_codec::from_relay(relayed), spread);
             }
-            Frame::Order(order) => self.on_member_message(from, &order),
+            Frame::Message(message) => self.on_member_message(from, &message),
             Frame::Passed(passed) => self.on_anchored_packet(passed),
             Frame::Probe(octets) => {
                 self.peer_state.heartbeats.record_tcp(clock::since_boot(), from);
@@ -262,7 +262,7 @@ mod tests {
     #[test]
     fn disconnect_command_is_never_confused_with_other_messages() {
         let (incoming, mut delivered) = dispatcher();
-        let told = |order| incoming.on_frame(NodeId::new(2), Frame::Order(order));
+        let told = |message| incoming.on_frame(NodeId::new(2), Frame::Message(message));
         for tunnel in (1..=u16::MAX).filter_map(TunnelId::new) {
             told(relay_codec::encode_disconnect(tunnel, None));
             let ended = delivered.try_recv().ok();

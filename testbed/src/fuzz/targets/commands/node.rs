@@ -112,7 +112,7 @@ impl Node {
             let entry = packets.tunnel(id.get()).map(|item| item.peer);
             lines.insert(format!("{id} {facts:?} {entry:?}"));
             lines.extend(tunnel.sessions().map(|(session, _)| forwarded(packets, tunnel, (id, session))));
-            for (session, _, list) in tunnel.extended_sessions() {
+            for (session, _, list) in tunnel.sessions_with_extensions() {
                 let ids = (id, session);
                 let is_current = directory.session(id, session).map(|entry| entry.extensions == *list);
                 assert_ne!(is_current, Some(false), "{ids:?} has outdated extensions");

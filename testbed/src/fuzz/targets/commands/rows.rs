@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use holdfast_cluster::overloaded::{IpsecMode, MppeKeys, Opened};
 use holdfast_cluster::records::{
-    Caller, ControlRow, EthernetRow, NcpRow, Onward, PppRow, Prefix, PseudowireRow, Service, SessionRow,
+    Caller, ControlRow, EthernetRow, NcpRow, NextLnsRow, PppRow, Prefix, PseudowireRow, Service, SessionRow,
     SessionState, TunnelRow,
 };
 use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
@@ -76,10 +76,13 @@ pub(super) fn call(tunnel: &TunnelRow, id: u16, serial: u32, [kind, other]: [u8;
         }
         SITE => row.site = Some(Box::default()),
         ETHERNET if tunnel.is_v3() => {
-            let mut circuit = EthernetRow::default();
-            (circuit.vlan, circuit.generation, circuit.max_addresses) =
-                (u32::from(other & 1), serial.into(), 4);
-            circuit.static_id = (other & 2 != 0).then_some(u32::from(other & 4));
+            let circuit = EthernetRow {
+                vlan: u32::from(other & 1),
+                generation: serial.into(),
+                max_addresses: 4,
+                static_id: (other & 2 != 0).then_some(u32::from(other & 4)),
+                ..EthernetRow::default()
+            };
             row.set_ethernet(&circuit);
         }
         _ => {}
@@ -100,7 +103,7 @@ pub(super) fn advance(row: &mut SessionRow, phase: u8, terms: u8, now_ms: u64) {
     match row.call_serial {
         ETHERNET if row.is_ethernet() => ppp.open_as_ethernet(at),
         INBOUND_LEG => {
-            row.onward = Some(Onward::default());
+            row.next_lns = Some(NextLnsRow::default());
             ppp.open_as_switched(at);
         }
         _ => negotiate(&mut ppp, terms, at),

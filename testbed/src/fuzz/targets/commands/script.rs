@@ -4,9 +4,9 @@
 
 use holdfast_cluster::Table;
 use holdfast_cluster::commands::{
-    Acknowledge, Assign, ChangeTunnel, CreateTunnel, ExtendedBatch, ExtendedCommand, ExtensionChange,
-    FinalTraffic, Finalize, Move, PutSession, Raise, Reclaim, RemoveSession, RemoveTunnel, SessionKey,
-    StopTime, Take, Tick, TunnelUpdate,
+    Acknowledge, Assign, ChangeTunnel, Command, CommandBatch, CreateTunnel, ExtensionChange, FinalTraffic,
+    Finalize, Move, PutSession, Raise, Reclaim, RemoveSession, RemoveTunnel, SessionKey, StopTime, Take,
+    Tick, TunnelUpdate,
 };
 use holdfast_cluster::limits::{COMMAND_VERSION, TABLE_TIME_JUMP_MAX_MS};
 use holdfast_cluster::records::{MultiLine, SessionRow, TunnelRow, TunnelState, Vrf};
@@ -19,8 +19,8 @@ const OTHER_NODE: u64 = 2;
 #[derive(Default)]
 pub(super) struct CommandSequenceBuilder {
     table: Table,
-    commands: Vec<ExtendedCommand>,
-    last: ExtendedCommand,
+    commands: Vec<Command>,
+    last: Command,
     calls: u32,
     has_damage: bool,
 }
@@ -40,7 +40,7 @@ impl CommandSequenceBuilder {
         !self.has_damage
     }
 
-    pub(super) fn take_commands(&mut self) -> Vec<ExtendedCommand> {
+    pub(super) fn take_commands(&mut self) -> Vec<Command> {
         std::mem::take(&mut self.commands)
     }
 
@@ -56,9 +56,9 @@ impl CommandSequenceBuilder {
         let session = stored.and_then(|tunnel| tunnel.session(id)).map(|row| SessionRow::clone(row));
         let tunnel = stored.map_or_else(|| new.clone(), |tunnel| TunnelRow::clone(tunnel.row()));
         let change = self.next_change(&tunnel);
-        let ChangeTunnel { tunnel_id, life, .. } = change;
+        let ChangeTunnel { tunnel_id, generation, .. } = change;
         match operation {
-            0 => self.push(CreateTunnel { life, row: Some(new) }),
+            0 => self.push(CreateTunnel { generation, row: Some(new) }),
             1 => self.push(ChangeTunnel { update: Some(update(&tunnel, arguments)), ..change }),
             2..=5 | 16 => {
                 self.calls += 1;
@@ -79,9 +79,9 @@ impl CommandSequenceBuilder {
                 let remove = RemoveSession { session_id: session_id.into(), ..RemoveSession::default() };
                 self.push(ChangeTunnel { sessions: vec![remove.into()], ..change });
             }
-            7 | 8 => self.push(ExtendedCommand::from(change).with_extensions(vec![extension(id, arguments)])),
-            9 => self.push(RemoveTunnel { tunnel_id, life }),
-            10 => self.push(Reclaim { tunnel_id, life: life.saturating_add(1) }),
+            7 | 8 => self.push(Command::from(change).with_extensions(vec![extension(id, arguments)])),
+            9 => self.push(RemoveTunnel { tunnel_id, generation }),
+            10 => self.push(Reclaim { tunnel_id, generation: generation.saturating_add(1) }),
             11..=15 => self.cluster_step(operation, tunnel_id >> 8, a),
             _ => self.step_with_damage(operation, change, new, session, arguments),
         }
@@ -99,7 +99,7 @@ impl CommandSequenceBuilder {
                 let network = |bit: u8| {
                     (argument & bit != 0).then_some(([203, 0, 113, 0].into(), 20 + (argument >> 2 & 15)))
                 };
-                self.push(ExtendedCommand::change_shared_networks(network(1), network(2)));
+                self.push(Command::change_shared_networks(network(1), network(2)));
             }
             13 => self.push(Assign { from: OTHER_NODE, incarnation: 1, alive: vec![ME.get()], term: 0 }),
             14 if argument & 8 == 0 => self.push(Acknowledge { sequences: vec![sequence] }),
@@ -121,17 +121,17 @@ impl CommandSequenceBuilder {
         mut session: Option<SessionRow>,
         arguments: [u8; 2],
     ) {
-        let generation = change.life;
+        let generation = change.generation;
         match operation {
             17 => self.put(change, session.map(|row| rows::damaged(row, arguments)), None),
             18 | 19 => {
                 session.iter_mut().for_each(|row| rows::set_extreme_in_session(row, arguments));
                 self.put(change, session, None);
             }
-            20 => self.push(CreateTunnel { life: generation, row: Some(rows::damaged(new, arguments)) }),
+            20 => self.push(CreateTunnel { generation, row: Some(rows::damaged(new, arguments)) }),
             21 => {
                 rows::set_extreme(&mut new, arguments);
-                self.push(CreateTunnel { life: generation, row: Some(new) });
+                self.push(CreateTunnel { generation, row: Some(new) });
             }
             22 => {
                 let mut tick = self.tick();
@@ -158,7 +158,7 @@ impl CommandSequenceBuilder {
     fn next_change(&self, row: &TunnelRow) -> ChangeTunnel {
         ChangeTunnel {
             tunnel_id: row.tunnel_id,
-            life: self.table.current_life(row).get(),
+            generation: self.table.current_generation(row).get(),
             revision: row.revision + 1,
             ..ChangeTunnel::default()
         }
@@ -171,20 +171,23 @@ impl CommandSequenceBuilder {
     /// Puts a session that may share all its addresses with the other lines of one of two customers, in
     /// the default VRF or in another one.
     fn put_line(&mut self, mut change: ChangeTunnel, id: SessionId, row: SessionRow, bits: u8) {
-        let mut line = MultiLine::default();
-        (line.is_named, line.metric) = (bits >> 6 == 3, (bits >> 6).into());
-        line.shared = row.ppp.iter().flat_map(|ppp| ppp.addresses.clone()).collect();
+        let line = MultiLine {
+            is_named: bits >> 6 == 3,
+            metric: (bits >> 6).into(),
+            shared: row.ppp.iter().flat_map(|ppp| ppp.addresses.clone()).collect(),
+            ..MultiLine::default()
+        };
         change.sessions = vec![PutSession { row: Some(row), replaces: None }.into()];
         let vrf = (bits & 0x20 != 0).then(|| ExtensionChange::set(&Vrf::new(1, "red".to_owned())));
         let entries = vrf.into_iter().chain([ExtensionChange::set(&line)]).map(|entry| entry.of_session(id));
-        self.push(ExtendedCommand::from(change).with_extensions(entries.collect()));
+        self.push(Command::from(change).with_extensions(entries.collect()));
     }
 
-    fn push(&mut self, command: impl Into<ExtendedCommand>) {
+    fn push(&mut self, command: impl Into<Command>) {
         self.last = command.into();
-        let mut batch = ExtendedBatch::default();
-        (batch.origin, batch.commands) = (ME.get(), vec![self.last.clone()]);
-        self.table.apply_extended(self.table.applied() + 1, batch, &mut Vec::new());
+        let batch =
+            CommandBatch { origin: ME.get(), commands: vec![self.last.clone()], ..CommandBatch::default() };
+        self.table.apply(self.table.applied() + 1, batch, &mut Vec::new());
         self.commands.push(self.last.clone());
     }
 }

@@ -21,7 +21,7 @@ pub(super) struct TimedRun {
 impl TimedRun {
     pub(super) fn queue(&mut self, kind: &str, count: u64) {
         for sequence in self.next..self.next + count {
-            self.sender.owe(self.now, &start(sequence, &format!("{kind}{sequence}")), GROUP);
+            self.sender.enqueue(self.now, &start(sequence, &format!("{kind}{sequence}")), GROUP);
         }
         self.next += count;
     }
@@ -43,7 +43,7 @@ impl TimedRun {
                     self.sender.records[&sequence].record.session.acct_session_id.starts_with("bad")
                 };
                 let is_stored =
-                    !self.is_down && !matches!(key, RequestKey::Owed(sequence) if is_bad(sequence));
+                    !self.is_down && !matches!(key, RequestKey::PendingRecord(sequence) if is_bad(sequence));
                 self.busy_until = self.busy_until.max(self.now) + self.service_time;
                 self.outcomes.insert((
                     self.busy_until + ms(if is_stored { 10 } else { 30_000 }),

@@ -3,7 +3,7 @@
 use super::DeliveryNotice::{LoginWaits, UpdateDone, UpdateSent};
 use super::*;
 
-const STOP: RequestKey = RequestKey::Owed(9);
+const STOP: RequestKey = RequestKey::PendingRecord(9);
 
 /// Returns a sender that holds a Stop. It knows of the update only from a notice, as after a failover.
 fn holding(policy: HeldStopPolicy) -> Sender {
@@ -11,11 +11,11 @@ fn holding(policy: HeldStopPolicy) -> Sender {
     sender.set_held_stop_policy(ms(0), 0, policy);
     sender.handle_notice(ms(0), &UpdateSent("a".into(), 1));
     for (sequence, name) in [(9, "a"), (10, "b")] {
-        sender.owe(ms(0), &stop(sequence, name), GROUP);
+        sender.enqueue(ms(0), &stop(sequence, name), GROUP);
         sender.finalize(sequence, traffic(2));
     }
-    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::Owed(10)]);
-    sender.cancelled(RequestKey::Owed(10));
+    assert_eq!(sent(&mut sender, ms(0)), [RequestKey::PendingRecord(10)]);
+    sender.cancelled(RequestKey::PendingRecord(10));
     sender.forget(10);
     assert_eq!(sender.take_stop_events(), [StopEvent::Held]);
     sender
@@ -80,7 +80,7 @@ fn any_recent_stop_may_be_a_repetition_after_a_restart() {
     record.event_elapsed_ms = 3_600_000;
     Arc::make_mut(&mut record.session).ppp.get_or_insert_default();
     sender.set_held_stop_policy(ms(0), 0, HeldStopPolicy::Repeat);
-    sender.owe(ms(0), &ended, GROUP);
+    sender.enqueue(ms(0), &ended, GROUP);
     sender.finalize(9, traffic(2));
     assert_eq!((sent(&mut sender, ms(0)), sender.may_be_repetition(9)), (vec![STOP], true));
 }

@@ -14,9 +14,9 @@ fn two_servers() -> ClientFixture {
 fn submit(fixture: &mut ClientFixture, token: u64) -> Arc<AttemptLog> {
     let log = Arc::<AttemptLog>::default();
     let content = RequestContent::accounting(Builder::new(Code::ACCOUNTING_REQUEST, 0)).with_log(log.clone());
-    let patience = Duration::from_secs(30);
+    let timeout = Duration::from_secs(30);
     fixture
-        .submit(RadiusRequest { purpose: PURPOSE, content, patience, ..login_request(token, "a") })
+        .submit(RadiusRequest { purpose: PURPOSE, content, timeout, ..login_request(token, "a") })
         .expect("fits");
     log
 }

@@ -33,7 +33,7 @@ struct Redial {
     /// The share of the requests that are lost.
     loss: f64,
     /// A CPE hangs up after this many seconds.
-    patience: f64,
+    timeout: f64,
     duration: f64,
 }
 
@@ -47,7 +47,7 @@ impl Default for Redial {
             service: |_, _| 1.0 / 40.0,
             stall: 0.0..0.0,
             loss: 0.0,
-            patience: 30.0,
+            timeout: 30.0,
             duration: 60.0,
         }
     }
@@ -166,7 +166,7 @@ impl Run {
             ..login_request(token(line, self.now), name)
         };
         self.calls.insert(line, (self.now, wanted));
-        self.schedule(self.redial.patience, Event::HangUp { line, dialled: self.now });
+        self.schedule(self.redial.timeout, Event::HangUp { line, dialled: self.now });
         self.nodes[(line % NODES) as usize]
             .ask(self.now, &mut || self.rng.next_block(), request)
             .expect("taken");
@@ -244,7 +244,7 @@ fn slow_server_works_at_its_capacity_and_serves_the_quiet_lac() {
 
 #[test]
 fn impatient_subscribers_do_not_waste_the_capacity() {
-    Redial { patience: 8.0, ..Redial::default() }.run().assert_rate(20.0..60.0, 36.0);
+    Redial { timeout: 8.0, ..Redial::default() }.run().assert_rate(20.0..60.0, 36.0);
 }
 
 #[test]

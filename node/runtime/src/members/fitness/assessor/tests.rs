@@ -76,7 +76,7 @@ impl TestCluster {
             groups: vec![GROUP.into()],
             purpose,
             content: RequestContent::login_check(&nas, [0; 16]),
-            patience: Duration::from_secs(20),
+            timeout: Duration::from_secs(20),
             wanted: None,
             lac: None,
         };

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use holdfast_cluster::commands::Assign;
 use holdfast_cluster::liveness::{self, Health, Liveness, ProbeError, Reassign, Service};
+use holdfast_cluster::reachability::Reachability;
 use holdfast_cluster::table::Ownership;
-use holdfast_cluster::ways::Ways;
 use holdfast_cluster::{NodeId, Replica, Table, Timers, replica};
 use holdfast_protocol::Group;
 
@@ -22,7 +22,7 @@ pub struct DetectorInputs<'a> {
     /// `[cluster] failure_timeout`.
     pub shortest_timeout: Duration,
     /// Whether this node reaches the LACs and the core.
-    pub reachability: Ways,
+    pub reachability: Reachability,
     /// The members that lack a filter or RADIUS.
     pub unfit: BTreeSet<NodeId>,
     pub witnesses: &'a BTreeSet<NodeId>,
@@ -50,7 +50,7 @@ pub struct MemberSnapshot {
     pub timing: ClusterTiming,
     pub alive: BTreeSet<NodeId>,
     pub applied: BTreeMap<NodeId, u64>,
-    pub reach: BTreeMap<NodeId, Ways>,
+    pub reach: BTreeMap<NodeId, Reachability>,
     pub services: BTreeMap<NodeId, Service>,
     pub disk_full: BTreeSet<NodeId>,
     pub health: BTreeMap<NodeId, Health>,
@@ -141,8 +141,8 @@ impl DetectorCore {
     }
 
     /// Records that an Assign was decided or lost. `applied` is the last applied log index at that time.
-    pub fn handle_verdict(&mut self, from: NodeId, applied: u64) {
-        self.liveness.handle_verdict(from, applied);
+    pub fn handle_result(&mut self, from: NodeId, applied: u64) {
+        self.liveness.handle_result(from, applied);
     }
 
     /// The next heartbeat to send, or change of a member's state.
@@ -154,7 +154,7 @@ impl DetectorCore {
     pub fn step(&mut self, now: Duration, replica: &mut Replica, inputs: &DetectorInputs<'_>) -> Decisions {
         rules::update_view(&mut self.liveness, now, replica, inputs.own);
         self.liveness.set_shortest_timeout(inputs.shortest_timeout);
-        self.liveness.set_ways(inputs.reachability);
+        self.liveness.set_reachability(inputs.reachability);
         self.liveness.set_full(replica.reserve_in_use());
         self.liveness.set_health(inputs.own.health);
         self.liveness.set_unfit_members(inputs.unfit.clone());
@@ -203,7 +203,7 @@ impl DetectorCore {
             },
             alive: health.keys().copied().collect(),
             applied: liveness.applied(),
-            reach: liveness.ways(),
+            reach: liveness.reachability(),
             services: liveness.services(),
             disk_full: liveness.full(),
             health,

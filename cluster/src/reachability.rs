@@ -3,7 +3,7 @@
 //! A node that is connected to the other members but lacks a route to either is degraded. It must not own
 //! tunnels while another node has both routes.
 //!
-//! [`Lookout`] derives the reachability from route lookups, [`Ways`] is the state that a node reports, and
+//! [`Lookout`] derives the reachability from route lookups, [`Reachability`] is the state that a node reports, and
 //! [`Extent`] is the resulting service level. The caller performs the lookups: this module has no sockets or
 //! clocks.
 
@@ -15,13 +15,13 @@ pub use route_monitor::{Found, Lookout};
 
 use std::collections::BTreeMap;
 
+use crate::datagrams::ReportedRoute;
 use crate::datagrams::Standing;
-use crate::datagrams::WaySaid;
 use crate::ids::NodeId;
 
 /// The reachability of one side (the LACs or the core) from a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Way {
+pub enum RouteState {
     /// Not determined yet, because the node has no destination to check.
     #[default]
     Unknown,
@@ -38,7 +38,7 @@ pub enum Way {
     Returning,
 }
 
-impl Way {
+impl RouteState {
     /// Returns whether the last poll found no route.
     pub fn is_absent(self) -> bool {
         matches!(self, Self::InDoubt | Self::Lost)
@@ -59,26 +59,26 @@ impl Way {
         !matches!(self, Self::Unknown | Self::Unsaid)
     }
 
-    fn to_reported(self) -> WaySaid {
+    fn to_reported(self) -> ReportedRoute {
         match self {
-            Self::Unknown => WaySaid::Unknown,
-            Self::Unsaid => WaySaid::Nothing,
-            Self::There => WaySaid::There,
-            Self::InDoubt => WaySaid::InDoubt,
-            Self::Lost => WaySaid::Lost,
-            Self::Returning => WaySaid::Returning,
+            Self::Unknown => ReportedRoute::Unknown,
+            Self::Unsaid => ReportedRoute::Nothing,
+            Self::There => ReportedRoute::There,
+            Self::InDoubt => ReportedRoute::InDoubt,
+            Self::Lost => ReportedRoute::Lost,
+            Self::Returning => ReportedRoute::Returning,
         }
     }
 
     /// Converts the value in a probe. Returns `None` if the sender does not report it.
-    fn from_reported(reported: WaySaid) -> Option<Self> {
+    fn from_reported(reported: ReportedRoute) -> Option<Self> {
         Some(match reported {
-            WaySaid::Nothing => return None,
-            WaySaid::Unknown => Self::Unknown,
-            WaySaid::There => Self::There,
-            WaySaid::InDoubt => Self::InDoubt,
-            WaySaid::Lost => Self::Lost,
-            WaySaid::Returning => Self::Returning,
+            ReportedRoute::Nothing => return None,
+            ReportedRoute::Unknown => Self::Unknown,
+            ReportedRoute::There => Self::There,
+            ReportedRoute::InDoubt => Self::InDoubt,
+            ReportedRoute::Lost => Self::Lost,
+            ReportedRoute::Returning => Self::Returning,
         })
     }
 }
@@ -97,17 +97,16 @@ pub enum Extent {
 
 /// The reachability that a node reports to the other members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[doc(alias = "Reachability")]
-pub struct Ways {
+pub struct Reachability {
     /// The reachability of the LACs.
-    pub lacs: Way,
+    pub lacs: RouteState,
     /// The reachability of the core.
-    pub core: Way,
+    pub core: RouteState,
 }
 
-impl Ways {
+impl Reachability {
     /// The state of a node that needs neither route.
-    pub const UNSAID: Self = Self { lacs: Way::Unsaid, core: Way::Unsaid };
+    pub const UNSAID: Self = Self { lacs: RouteState::Unsaid, core: RouteState::Unsaid };
 
     /// Returns the service level according to the last poll.
     pub fn now(self) -> Extent {
@@ -121,41 +120,41 @@ impl Ways {
 
     /// Returns the best-case service level, which only a confirmed loss reduces.
     pub fn perhaps(self) -> Extent {
-        extent(self.lacs != Way::Lost, self.core != Way::Lost)
+        extent(self.lacs != RouteState::Lost, self.core != RouteState::Lost)
     }
 
     /// Writes the reachability into a probe's status, including the flags for older releases that track only
     /// the LACs.
     pub(crate) fn write_to_status(self, status: &mut Standing) {
-        status.wayless = self.perhaps() < Extent::Whole;
-        status.way_in_doubt = self.surely() < Extent::Whole;
+        status.lacks_route = self.perhaps() < Extent::Whole;
+        status.route_in_doubt = self.surely() < Extent::Whole;
         status.set_lacs(self.lacs.to_reported());
         status.set_core(self.core.to_reported());
     }
 
     /// Reads another member's reachability from its probe's status.
     pub(crate) fn from_status(status: &Standing) -> Self {
-        let of_old = match (status.wayless, status.way_in_doubt) {
-            (true, _) => Way::Lost,
-            (false, true) => Way::InDoubt,
-            (false, false) => Way::Unsaid,
+        let of_old = match (status.lacks_route, status.route_in_doubt) {
+            (true, _) => RouteState::Lost,
+            (false, true) => RouteState::InDoubt,
+            (false, false) => RouteState::Unsaid,
         };
         Self {
-            lacs: Way::from_reported(status.lacs()).unwrap_or(of_old),
-            core: Way::from_reported(status.core()).unwrap_or(Way::Unsaid),
+            lacs: RouteState::from_reported(status.lacs()).unwrap_or(of_old),
+            core: RouteState::from_reported(status.core()).unwrap_or(RouteState::Unsaid),
         }
     }
 }
 
 /// Marks a node's reachability as uncertain if it has no destinations to check while other nodes do. Such a
 /// node has not polled its routes yet, for example because it is new and has just received the table.
-pub(crate) fn mark_unchecked_as_uncertain(all: &mut BTreeMap<NodeId, Ways>) {
-    let sides: [fn(&mut Ways) -> &mut Way; 2] =
+pub(crate) fn mark_unchecked_as_uncertain(all: &mut BTreeMap<NodeId, Reachability>) {
+    let sides: [fn(&mut Reachability) -> &mut RouteState; 2] =
         [|reachability| &mut reachability.lacs, |reachability| &mut reachability.core];
     for side in sides {
         if all.values_mut().any(|reachability| side(reachability).is_known()) {
-            let unknown = all.values_mut().map(side).filter(|route| **route == Way::Unknown);
-            unknown.for_each(|route| *route = Way::InDoubt);
+            let unknown = all.values_mut().map(side).filter(|route| **route == RouteState::Unknown);
+            unknown.for_each(|route| *route = RouteState::InDoubt);
         }
     }
 }
@@ -172,17 +171,31 @@ fn extent(lacs: bool, core: bool) -> Extent {
 mod tests {
     use super::*;
 
-    const ALL: [Way; 5] = [Way::Unknown, Way::There, Way::InDoubt, Way::Lost, Way::Returning];
+    const ALL: [RouteState; 5] = [
+        RouteState::Unknown,
+        RouteState::There,
+        RouteState::InDoubt,
+        RouteState::Lost,
+        RouteState::Returning,
+    ];
 
     #[test]
     fn unchecked_route_counts_as_uncertain_once_another_node_has_checked() {
-        let of = |lacs, core| Ways { lacs, core };
-        let by_node = |reachability: [Ways; 3]| -> BTreeMap<NodeId, Ways> {
+        let of = |lacs, core| Reachability { lacs, core };
+        let by_node = |reachability: [Reachability; 3]| -> BTreeMap<NodeId, Reachability> {
             (1..).map(NodeId::new).zip(reachability).collect()
         };
-        let mut all = by_node([of(Way::Lost, Way::Unknown), Ways::default(), Ways::UNSAID]);
+        let mut all = by_node([
+            of(RouteState::Lost, RouteState::Unknown),
+            Reachability::default(),
+            Reachability::UNSAID,
+        ]);
         mark_unchecked_as_uncertain(&mut all);
-        let expected = [of(Way::Lost, Way::Unknown), of(Way::InDoubt, Way::Unknown), Ways::UNSAID];
+        let expected = [
+            of(RouteState::Lost, RouteState::Unknown),
+            of(RouteState::InDoubt, RouteState::Unknown),
+            Reachability::UNSAID,
+        ];
         assert_eq!(all, by_node(expected));
     }
 
@@ -190,11 +203,11 @@ mod tests {
     fn reachability_round_trips_and_sets_the_legacy_flags() {
         for lacs in ALL {
             for core in ALL {
-                let (reachability, mut status) = (Ways { lacs, core }, Standing::default());
+                let (reachability, mut status) = (Reachability { lacs, core }, Standing::default());
                 reachability.write_to_status(&mut status);
-                assert_eq!(Ways::from_status(&status), reachability);
-                assert_eq!(status.wayless, lacs == Way::Lost || core == Way::Lost);
-                assert_eq!(status.way_in_doubt, !lacs.is_sure() || !core.is_sure());
+                assert_eq!(Reachability::from_status(&status), reachability);
+                assert_eq!(status.lacks_route, lacs == RouteState::Lost || core == RouteState::Lost);
+                assert_eq!(status.route_in_doubt, !lacs.is_sure() || !core.is_sure());
             }
         }
     }
@@ -202,23 +215,23 @@ mod tests {
     #[test]
     fn older_release_reports_only_lac_reachability() {
         let decode = |no_route, uncertain| {
-            let old = Standing { wayless: no_route, way_in_doubt: uncertain, ..Standing::default() };
-            Ways::from_status(&old)
+            let old = Standing { lacks_route: no_route, route_in_doubt: uncertain, ..Standing::default() };
+            Reachability::from_status(&old)
         };
-        let lacs = |lacs| Ways { lacs, core: Way::Unsaid };
-        assert_eq!(decode(true, true), lacs(Way::Lost));
-        assert_eq!(decode(false, true), lacs(Way::InDoubt));
-        assert_eq!(decode(false, false), Ways::UNSAID);
+        let lacs = |lacs| Reachability { lacs, core: RouteState::Unsaid };
+        assert_eq!(decode(true, true), lacs(RouteState::Lost));
+        assert_eq!(decode(false, true), lacs(RouteState::InDoubt));
+        assert_eq!(decode(false, false), Reachability::UNSAID);
     }
 
     #[test]
     fn no_route_to_lacs_ranks_below_no_route_to_core() {
-        let of = |lacs, core| Ways { lacs, core };
-        assert_eq!(of(Way::Lost, Way::There).perhaps(), Extent::Nothing);
-        assert_eq!(of(Way::There, Way::Lost).perhaps(), Extent::Part);
-        assert_eq!(of(Way::InDoubt, Way::Returning).perhaps(), Extent::Whole);
-        assert_eq!(of(Way::There, Way::Returning).surely(), Extent::Part);
-        assert_eq!(of(Way::There, Way::Returning).now(), Extent::Whole);
-        assert_eq!(of(Way::There, Way::InDoubt).now(), Extent::Part);
+        let of = |lacs, core| Reachability { lacs, core };
+        assert_eq!(of(RouteState::Lost, RouteState::There).perhaps(), Extent::Nothing);
+        assert_eq!(of(RouteState::There, RouteState::Lost).perhaps(), Extent::Part);
+        assert_eq!(of(RouteState::InDoubt, RouteState::Returning).perhaps(), Extent::Whole);
+        assert_eq!(of(RouteState::There, RouteState::Returning).surely(), Extent::Part);
+        assert_eq!(of(RouteState::There, RouteState::Returning).now(), Extent::Whole);
+        assert_eq!(of(RouteState::There, RouteState::InDoubt).now(), Extent::Part);
     }
 }

@@ -23,15 +23,15 @@
 //! A route that stays installed but leads nowhere is not detected. BGP and BFD remove the routes of a dead
 //! router, but a static route disappears only when its link goes down.
 //!
-//! A failed lookup leaves the state unchanged. After [`WAY_FAILED_LOOKS`] failures, an uncertain state is
+//! A failed lookup leaves the state unchanged. After [`ROUTE_FAILED_POLLS`] failures, an uncertain state is
 //! cleared, because it cannot be resolved. The node is then treated like one that has never polled, and keeps
 //! its groups. A lost route stays lost until a poll finds it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::Way;
-use crate::limits::{WAY_BACK_LOOKS, WAY_FAILED_LOOKS, WAY_GRACE_LOOKS, WAY_LOST_LOOKS};
+use super::RouteState;
+use crate::limits::{ROUTE_BACK_POLLS, ROUTE_FAILED_POLLS, ROUTE_GRACE_POLLS, ROUTE_LOST_POLLS};
 
 /// The result of a route lookup for one destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,10 +97,10 @@ impl Lookout {
         let seen = self.classify_poll(lookups, all_routers);
         let (next, threshold) = match (self.state, seen) {
             (State::Unproven, RouteCheckResult::Route) => (State::Reachable, 1),
-            (State::Unproven, RouteCheckResult::NoRoute) => (State::Lost, WAY_GRACE_LOOKS),
-            (State::Reachable, RouteCheckResult::NoRoute) => (State::Lost, WAY_LOST_LOOKS),
+            (State::Unproven, RouteCheckResult::NoRoute) => (State::Lost, ROUTE_GRACE_POLLS),
+            (State::Reachable, RouteCheckResult::NoRoute) => (State::Lost, ROUTE_LOST_POLLS),
             (State::Lost, RouteCheckResult::Route | RouteCheckResult::NoTargets) => {
-                (State::Reachable, WAY_BACK_LOOKS)
+                (State::Reachable, ROUTE_BACK_POLLS)
             }
             (state @ State::Unproven, RouteCheckResult::NoTargets)
             | (state @ State::Reachable, RouteCheckResult::Route | RouteCheckResult::NoTargets)
@@ -115,7 +115,7 @@ impl Lookout {
         self.against += 1;
         if self.against >= threshold {
             let is_late = began_without && next == State::Reachable;
-            self.unsettled = if is_late { WAY_BACK_LOOKS - 1 } else { 0 };
+            self.unsettled = if is_late { ROUTE_BACK_POLLS - 1 } else { 0 };
             self.state = next;
             self.against = 0;
         }
@@ -127,7 +127,7 @@ impl Lookout {
     /// reported.
     pub fn handle_failure(&mut self) -> bool {
         self.failed = self.failed.saturating_add(1);
-        let too_often = self.failed == WAY_FAILED_LOOKS;
+        let too_often = self.failed == ROUTE_FAILED_POLLS;
         if too_often {
             self.against = 0;
         }
@@ -136,18 +136,18 @@ impl Lookout {
 
     /// Returns whether reachability is unknown because too many consecutive polls failed.
     pub fn is_unknown(&self) -> bool {
-        self.failed >= WAY_FAILED_LOOKS
+        self.failed >= ROUTE_FAILED_POLLS
     }
 
     /// Returns the reachability to report.
-    pub fn way(&self) -> Way {
+    pub fn state(&self) -> RouteState {
         match (self.state, self.against) {
-            (State::Unproven, 0) => Way::Unknown,
-            (State::Reachable, 0) if self.unsettled > 0 => Way::Returning,
-            (State::Reachable, 0) => Way::There,
-            (State::Unproven | State::Reachable, _) => Way::InDoubt,
-            (State::Lost, 0) => Way::Lost,
-            (State::Lost, _) => Way::Returning,
+            (State::Unproven, 0) => RouteState::Unknown,
+            (State::Reachable, 0) if self.unsettled > 0 => RouteState::Returning,
+            (State::Reachable, 0) => RouteState::There,
+            (State::Unproven | State::Reachable, _) => RouteState::InDoubt,
+            (State::Lost, 0) => RouteState::Lost,
+            (State::Lost, _) => RouteState::Returning,
         }
     }
 
@@ -211,7 +211,7 @@ mod tests {
 
     fn unreachable_monitor() -> Lookout {
         let mut route = reachable_monitor();
-        assert_eq!(run_polls(&mut route, WAY_LOST_LOOKS, &[Found::Nothing; 2]), [(WAY_LOST_LOOKS, true)]);
+        assert_eq!(run_polls(&mut route, ROUTE_LOST_POLLS, &[Found::Nothing; 2]), [(ROUTE_LOST_POLLS, true)]);
         route
     }
 
@@ -226,14 +226,14 @@ mod tests {
         };
         let cells = [
             (State::Unproven, route, Some((1, State::Reachable))),
-            (State::Unproven, no_route, Some((WAY_GRACE_LOOKS, State::Lost))),
+            (State::Unproven, no_route, Some((ROUTE_GRACE_POLLS, State::Lost))),
             (State::Unproven, no_lacs, None),
             (State::Reachable, route, None),
-            (State::Reachable, no_route, Some((WAY_LOST_LOOKS, State::Lost))),
+            (State::Reachable, no_route, Some((ROUTE_LOST_POLLS, State::Lost))),
             (State::Reachable, no_lacs, None),
-            (State::Lost, route, Some((WAY_BACK_LOOKS, State::Reachable))),
+            (State::Lost, route, Some((ROUTE_BACK_POLLS, State::Reachable))),
             (State::Lost, no_route, None),
-            (State::Lost, no_lacs, Some((WAY_BACK_LOOKS, State::Reachable))),
+            (State::Lost, no_lacs, Some((ROUTE_BACK_POLLS, State::Reachable))),
         ];
         for (state, found, change) in cells {
             let mut route = make(state);
@@ -249,76 +249,82 @@ mod tests {
     fn one_opposite_poll_result_resets_the_debounce_count() {
         let mut route = reachable_monitor();
         for _ in 0..10 {
-            assert_eq!(run_polls(&mut route, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]), []);
-            assert_eq!(route.way(), Way::InDoubt);
+            assert_eq!(run_polls(&mut route, ROUTE_LOST_POLLS - 1, &[Found::Nothing; 2]), []);
+            assert_eq!(route.state(), RouteState::InDoubt);
             assert_eq!(run_polls(&mut route, 1, &[Found::Specific; 2]), []);
-            assert_eq!(route.way(), Way::There);
+            assert_eq!(route.state(), RouteState::There);
         }
         let mut route = unreachable_monitor();
         for _ in 0..10 {
-            assert_eq!(run_polls(&mut route, WAY_BACK_LOOKS - 1, &[Found::Specific; 2]), []);
-            assert_eq!(route.way(), Way::Returning);
+            assert_eq!(run_polls(&mut route, ROUTE_BACK_POLLS - 1, &[Found::Specific; 2]), []);
+            assert_eq!(route.state(), RouteState::Returning);
             assert_eq!(run_polls(&mut route, 1, &[Found::Nothing; 2]), []);
-            assert_eq!(route.way(), Way::Lost);
+            assert_eq!(route.state(), RouteState::Lost);
         }
-        assert_eq!(run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Specific; 2]), [(WAY_BACK_LOOKS, false)]);
+        assert_eq!(
+            run_polls(&mut route, ROUTE_BACK_POLLS, &[Found::Specific; 2]),
+            [(ROUTE_BACK_POLLS, false)]
+        );
     }
 
     #[test]
     fn node_that_starts_without_routes_waits_until_they_are_stable() {
         let mut route = Lookout::default();
         run_polls(&mut route, 1, &[Found::Nothing]);
-        for _ in 1..WAY_BACK_LOOKS {
+        for _ in 1..ROUTE_BACK_POLLS {
             assert_eq!(run_polls(&mut route, 1, &[Found::Specific]), []);
-            assert_eq!(route.way(), Way::Returning);
+            assert_eq!(route.state(), RouteState::Returning);
         }
         run_polls(&mut route, 1, &[Found::Specific]);
-        assert_eq!(route.way(), Way::There);
+        assert_eq!(route.state(), RouteState::There);
     }
 
     #[test]
     fn failed_route_lookups_keep_the_last_confirmed_reachability() {
         let fail = |route: &mut Lookout| (0..1_000).filter(|_| route.handle_failure()).count();
         let mut route = reachable_monitor();
-        run_polls(&mut route, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]);
-        assert!((1..WAY_FAILED_LOOKS).all(|_| !route.handle_failure()));
-        assert!(route.way() == Way::InDoubt && !route.is_unknown(), "too early");
+        run_polls(&mut route, ROUTE_LOST_POLLS - 1, &[Found::Nothing; 2]);
+        assert!((1..ROUTE_FAILED_POLLS).all(|_| !route.handle_failure()));
+        assert!(route.state() == RouteState::InDoubt && !route.is_unknown(), "too early");
         assert!(route.handle_failure() && route.is_unknown());
-        assert_eq!(route.way(), Way::There);
+        assert_eq!(route.state(), RouteState::There);
         assert_eq!(fail(&mut route), 0, "reported once");
-        assert_eq!(run_polls(&mut route, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]), []);
+        assert_eq!(run_polls(&mut route, ROUTE_LOST_POLLS - 1, &[Found::Nothing; 2]), []);
         assert!(!route.is_unknown());
         assert_eq!(fail(&mut route), 1, "reported again");
 
         let mut route = unreachable_monitor();
         assert_eq!(fail(&mut route), 1);
-        assert_eq!(route.way(), Way::Lost);
+        assert_eq!(route.state(), RouteState::Lost);
     }
 
     #[test]
     fn one_reachable_lac_is_enough() {
         let mut route = reachable_monitor();
         assert_eq!(run_polls(&mut route, 1_000, &[Found::Nothing, Found::Specific]), []);
-        assert_eq!(route.way(), Way::There);
+        assert_eq!(route.state(), RouteState::There);
     }
 
     #[test]
     fn default_route_suffices_if_there_was_never_a_specific_one() {
         let mut route = Lookout::default();
         assert_eq!(run_polls(&mut route, 1_000, &[Found::Default; 2]), []);
-        assert_eq!(route.way(), Way::There);
+        assert_eq!(route.state(), RouteState::There);
         assert_eq!(run_polls(&mut route, 1_000, &[Found::Default, Found::Nothing]), []);
-        assert_eq!(run_polls(&mut route, WAY_LOST_LOOKS, &[Found::Nothing; 2]), [(WAY_LOST_LOOKS, true)]);
-        assert_eq!(run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Default; 2]), [(WAY_BACK_LOOKS, false)]);
+        assert_eq!(run_polls(&mut route, ROUTE_LOST_POLLS, &[Found::Nothing; 2]), [(ROUTE_LOST_POLLS, true)]);
+        assert_eq!(
+            run_polls(&mut route, ROUTE_BACK_POLLS, &[Found::Default; 2]),
+            [(ROUTE_BACK_POLLS, false)]
+        );
     }
 
     #[test]
     fn default_route_does_not_hide_the_loss_of_specific_routes() {
         let mut route = reachable_monitor();
-        assert_eq!(run_polls(&mut route, 1_000, &[Found::Default; 2]), [(WAY_LOST_LOOKS, true)]);
+        assert_eq!(run_polls(&mut route, 1_000, &[Found::Default; 2]), [(ROUTE_LOST_POLLS, true)]);
         assert_eq!(
             run_polls(&mut route, 1_000, &[Found::Specific, Found::Default]),
-            [(WAY_BACK_LOOKS, false)]
+            [(ROUTE_BACK_POLLS, false)]
         );
     }
 
@@ -332,16 +338,16 @@ mod tests {
     #[test]
     fn default_route_is_ignored_for_new_lacs_while_a_router_is_down() {
         let (found, mut route) = (lookup_results(&[Found::Default; 2]), Lookout::default());
-        for _ in 1..WAY_GRACE_LOOKS {
+        for _ in 1..ROUTE_GRACE_POLLS {
             assert_eq!(route.handle_look(&found, false), None);
-            assert_eq!(route.way(), Way::InDoubt, "a newly started process");
+            assert_eq!(route.state(), RouteState::InDoubt, "a newly started process");
         }
         assert_eq!(route.handle_look(&found, false), Some(true));
-        assert_eq!(run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Default; 2]).len(), 1);
+        assert_eq!(run_polls(&mut route, ROUTE_BACK_POLLS, &[Found::Default; 2]).len(), 1);
         assert_eq!(route.handle_look(&found, false), None, "learned while all routers were up");
-        assert_eq!(route.way(), Way::There);
+        assert_eq!(route.state(), RouteState::There);
         let another = BTreeMap::from([([10, 99, 0, 1].into(), Found::Default)]);
         assert_eq!(route.handle_look(&another, false), None);
-        assert_eq!(route.way(), Way::InDoubt);
+        assert_eq!(route.state(), RouteState::InDoubt);
     }
 }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
-use crate::limits::WAY_LACS_MAX;
+use crate::limits::ROUTE_LACS_MAX;
 
-/// Up to [`WAY_LACS_MAX`] LACs, each with the local address of its tunnel. They are chosen by a hash of their
+/// Up to [`ROUTE_LACS_MAX`] LACs, each with the local address of its tunnel. They are chosen by a hash of their
 /// address, so all nodes check the same LACs, spread over different networks.
 #[derive(Clone, Debug, Default)]
 pub struct Sample(BTreeMap<IpAddr, IpAddr>);
@@ -22,12 +22,12 @@ impl Sample {
                 still.insert(lac);
             }
             let key = (score(lac), lac);
-            let is_full = chosen.len() == WAY_LACS_MAX;
+            let is_full = chosen.len() == ROUTE_LACS_MAX;
             if is_full && chosen.last_key_value().is_some_and(|(last, _)| key > *last) {
                 continue;
             }
             chosen.entry(key).or_insert(own);
-            if chosen.len() > WAY_LACS_MAX {
+            if chosen.len() > ROUTE_LACS_MAX {
                 chosen.pop_last();
             }
         }
@@ -75,7 +75,7 @@ mod tests {
         let (mut one, mut other) = (Sample::default(), Sample::default());
         one.renew(lacs(0, 1_000), false);
         other.renew(lacs(0, 1_000).into_iter().rev().chain(lacs(0, 1_000)), false);
-        assert_eq!(chosen(&one).len(), WAY_LACS_MAX);
+        assert_eq!(chosen(&one).len(), ROUTE_LACS_MAX);
         assert_eq!(chosen(&one), chosen(&other));
     }
 

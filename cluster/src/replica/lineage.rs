@@ -12,8 +12,8 @@ use crate::snapshot::TableSnapshot;
 /// The cluster generation that a node belongs to, as reported in its messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
-    /// See [`crate::Table::generation`]. A higher generation supersedes a lower one.
-    pub generation: u64,
+    /// See [`crate::Table::recovery_id`]. A higher generation supersedes a lower one.
+    pub recovery_id: u64,
     /// The node has an empty log and waits for a cluster to add it, so it is compatible with any generation.
     pub fresh: bool,
 }
@@ -22,23 +22,23 @@ impl Lineage {
     /// Reads the generation from a log, before a replica is opened on it. `joins` means that a node with an
     /// empty log joins a cluster instead of creating one.
     pub fn of(log: &dyn LogStore, joins: bool) -> Result<Self, LogError> {
-        let mut generation = 0;
+        let mut recovery_id = 0;
         // Only the snapshot's first chunk contains the generation.
         log.read_snapshot(&mut |part| {
-            generation = generation.max(TableSnapshot::decode(part)?.generation);
+            recovery_id = recovery_id.max(TableSnapshot::decode(part)?.recovery_id);
             Ok(())
         })?;
-        Ok(Self { generation, fresh: joins && is_fresh(log) })
+        Ok(Self { recovery_id, fresh: joins && is_fresh(log) })
     }
 
     /// Returns whether the two nodes can belong to the same cluster.
     pub fn goes_with(self, other: Self) -> bool {
-        self.fresh || other.fresh || self.generation == other.generation
+        self.fresh || other.fresh || self.recovery_id == other.recovery_id
     }
 
     /// Returns whether `other` belongs to a newer generation, which was recovered without this node.
     pub fn is_superseded_by(self, other: Self) -> bool {
-        !self.goes_with(other) && self.generation < other.generation
+        !self.goes_with(other) && self.recovery_id < other.recovery_id
     }
 }
 
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn newer_cluster_generation_supersedes_only_nodes_with_older_data() {
-        let of = |generation, fresh| Lineage { generation, fresh };
+        let of = |recovery_id, fresh| Lineage { recovery_id, fresh };
         assert!(of(0, false).is_superseded_by(of(7, false)));
         assert!(!of(7, false).is_superseded_by(of(0, false)));
         assert!(!of(7, false).goes_with(of(0, false)));
