@@ -15,10 +15,13 @@
 //! [`replica::Transport`], and the caller passes in the time. Only [`log::DiskLog`] starts a thread, to write
 //! snapshots.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 pub mod extensions;
 pub mod hold;
 pub mod limits;
 pub mod liveness;
+#[allow(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod log;
 pub mod overloaded;
 pub mod panics;

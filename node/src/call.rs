@@ -11,6 +11,9 @@
 //! is not a load generator, and it routes none of the host's packets: only its own pings go through the
 //! session.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
+#[allow(clippy::disallowed_methods, clippy::disallowed_types)]
 mod driver;
 mod encryption;
 mod failure;

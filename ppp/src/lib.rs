@@ -20,6 +20,8 @@
 //! Invariant: the peer sees a network protocol enter or leave the Opened state only after the application has
 //! committed that change and called [`Link::commit_accepted`].
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 pub mod auth;
 mod automaton;
 mod ccp;

@@ -9,6 +9,8 @@
 //! The caller passes in the time as a [`std::time::Duration`] since any fixed origin. The time must never
 //! decrease.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod acknowledger;
 pub mod avp;
 mod call;

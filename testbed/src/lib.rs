@@ -10,6 +10,7 @@ pub mod invariants;
 pub mod kubernetes;
 pub mod restart;
 pub mod sim;
+pub mod sources;
 pub mod suites;
 pub mod test_command;
 

@@ -4,9 +4,9 @@ mod cli;
 #[cfg(test)]
 mod manual_checks;
 #[cfg(test)]
-mod manual_scope;
+mod message_checks;
 #[cfg(test)]
-mod wording;
+mod overloaded_fields;
 
 use std::process::ExitCode;
 

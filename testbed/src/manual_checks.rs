@@ -8,7 +8,7 @@ use std::process::Command;
 
 use clap::CommandFactory;
 use holdfast_config::Config;
-use holdfast_testbed::suites::purity::crate_sources;
+use holdfast_testbed::sources::crate_sources;
 
 use crate::cli::Cli;
 

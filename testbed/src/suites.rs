@@ -4,7 +4,6 @@ pub(crate) mod bench;
 mod bonding;
 pub(crate) mod cargo;
 mod chart;
-mod code_map;
 pub mod commands;
 mod dependencies;
 mod image;
@@ -15,15 +14,11 @@ mod kernel;
 mod kubernetes;
 mod l2tpv3;
 pub(crate) mod lab;
-mod log_targets;
-mod module_cycles;
 mod monitoring;
 pub(crate) mod nics;
-mod overloaded_fields;
 mod package;
 pub(crate) mod parallel;
 pub(crate) mod protoc;
-pub mod purity;
 pub mod radius;
 mod rates;
 pub(crate) mod realclient;
@@ -84,7 +79,7 @@ pub(crate) const ONLY_IN_LONG: [&str; 3] = ["rates", "bonding", "bench"];
 
 /// The suites that an ordinary user can run. `unit` and `faults` then list the tests that they leave out.
 pub(crate) const WITHOUT_ROOT: &[&str] =
-    &["fmt", "purity", "dependencies", "build", "clippy", "sim", "fuzz", "unit", "faults", "restart", "demo"];
+    &["fmt", "dependencies", "build", "clippy", "sim", "fuzz", "unit", "faults", "restart", "demo"];
 
 /// All suites, in the order in which they start. Of those that wait, the longest come first, so that all end
 /// at about the same time.
@@ -95,13 +90,6 @@ pub(crate) const ALL: &[Suite] = &[
         load: MachineUsage::Computes,
         after: None,
         run: cargo::fmt,
-    },
-    Suite {
-        name: "purity",
-        about: "architecture rules: no I/O in pure crates, unsafe code, the code map, module cycles",
-        load: MachineUsage::Computes,
-        after: None,
-        run: purity::run,
     },
     Suite {
         name: "dependencies",

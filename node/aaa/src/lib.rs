@@ -12,6 +12,8 @@
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 pub mod accounting;
 pub mod address_conflict;
 mod attribute_counts;

@@ -8,6 +8,8 @@
 //! Nothing here has a socket, a task or a source of entropy, and the time comes from a [`Clock`]. The actors in
 //! [`crate::actors`] and the simulation therefore run the same code.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 pub(crate) mod accept;
 mod call_scheduler;
 mod called_number_match;

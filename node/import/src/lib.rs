@@ -8,6 +8,8 @@
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod accel_ppp;
 mod addresses;
 mod coa_and_interim;

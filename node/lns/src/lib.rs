@@ -6,6 +6,8 @@
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 use std::time::Duration;
 
 pub mod access_line;

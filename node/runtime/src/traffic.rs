@@ -5,6 +5,8 @@
 //! `counter_store` holds the tallies of all sessions. `exchange` synchronizes them between the members, and
 //! `counter_files` turns them into files.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 pub mod counter_files;
 pub mod counter_store;
 pub mod exchange;

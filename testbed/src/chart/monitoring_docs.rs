@@ -9,7 +9,7 @@ use std::{fs, io};
 use holdfast_host::toolchain::workspace;
 use holdfast_telemetry::metrics::{Counter, Limit};
 
-use crate::suites::purity::{crate_sources, is_tests, string_literals, without_tests};
+use crate::sources::{crate_sources, is_tests, string_literals, without_tests};
 
 const GENERATED: &str = "`cargo testbed chart-schema` generates this page.";
 

@@ -13,9 +13,9 @@ use std::process::ExitCode;
 
 use holdfast_host::toolchain;
 
-use super::purity::{relative, sources};
 use super::unit::{self, TestRun};
 use super::{SuiteOutcome, TestRunContext};
+use crate::sources::{relative, sources};
 use catalogue::{case_id, cases};
 
 const HEAD: &str = "# Which test proves which case\n\n\

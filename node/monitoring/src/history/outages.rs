@@ -9,7 +9,10 @@
 //! Every node sees the logins and ended calls of the whole cluster, and runs its own detector. The members exchange
 //! their results without Raft, so that a node learns what it has missed, and dismissing works without a quorum.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod call_links;
+#[allow(clippy::disallowed_methods, clippy::disallowed_types)]
 mod census;
 mod classify;
 mod detector;
@@ -17,8 +20,10 @@ mod evidence;
 mod held;
 mod known_lacs;
 mod mass_disconnects;
+#[allow(clippy::disallowed_methods, clippy::disallowed_types)]
 mod monitor;
 mod rules;
+#[allow(clippy::disallowed_methods, clippy::disallowed_types)]
 mod stored;
 mod text;
 

@@ -1,6 +1,8 @@
 //! Decides which records of the outbox this node delivers, and when a Stop gets its final counters. This
 //! module does no I/O, so the simulation uses the same code.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

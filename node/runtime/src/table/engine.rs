@@ -6,6 +6,8 @@
 //! The engine has no thread and no clock. [`super::thread`] drives it in the daemon, and the simulation drives it in
 //! virtual time.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
+
 mod switching;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -33,8 +35,6 @@ use super::handle::{ProposalReplyTarget, TableQuery, TableReceiver, TableRequest
 use super::published::PublishedTableState;
 use crate::members::ClusterView;
 use crate::messages::{ShardInput, ShardSender, TunnelCommand, TunnelSnapshot};
-
-const LOG_TARGET: &str = "holdfast::table::thread";
 
 /// The replica of the session table, and everything that is derived from it.
 pub struct TableEngine {
@@ -285,14 +285,13 @@ impl TableEngine {
             Output::Members(members) => {
                 let [voters, learners] =
                     [&members.voters, &members.learners].map(|nodes| super::format_node_ids(nodes));
-                tracing::info!(target: LOG_TARGET, voters, learners, "cluster membership changed");
+                tracing::info!(voters, learners, "cluster membership changed");
             }
             Output::SnapshotTaken { index } => {
                 self.metrics.count(Counter::Snapshots);
-                tracing::debug!(target: LOG_TARGET, index, "snapshot of the session table written");
+                tracing::debug!(index, "snapshot of the session table written");
             }
             Output::SnapshotFailed { reason } => tracing::warn!(
-                target: LOG_TARGET,
                 reason,
                 "cannot write a snapshot of the session table; the Raft log keeps growing until a snapshot \
                  succeeds"
@@ -463,7 +462,7 @@ impl TableEngine {
         for tunnel in self.forwarding.take_established() {
             let stale = self.forwarding.directory().superseded_by(tunnel);
             if let Some(stale) = stale.filter(|stale| self.published.owns(*stale)) {
-                tracing::info!(target: LOG_TARGET, %stale, "the LAC has restarted; dropping its stale tunnel");
+                tracing::info!(%stale, "the LAC has restarted; dropping its stale tunnel");
                 self.metrics.count(Counter::TunnelsReplaced);
                 self.shard_of(stale)
                     .send(ShardInput::Tunnel { tunnel: stale, command: TunnelCommand::Abandon });
@@ -554,14 +553,12 @@ impl TableEngine {
 fn log_disk_reserve(in_use: bool) {
     if in_use {
         tracing::error!(
-            target: LOG_TARGET,
             "the disk of the data directory is full: established sessions continue on reserved space, and \
              new calls are refused; free some space. In a cluster, other nodes take over this node's tunnel \
              groups"
         );
     } else {
         tracing::info!(
-            target: LOG_TARGET,
             "the disk of the data directory has free space again, and new calls are accepted. In a cluster, \
              run \"holdfast cluster undrain\" to give this node its share of the tunnel groups again"
         );

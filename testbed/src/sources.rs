@@ -1,116 +1,8 @@
-//! Scans the sources for violations of the rules in ARCHITECTURE.md, such as I/O in pure crates or misplaced
-//! `unsafe`.
-//!
-//! The scan ignores comments and literals. It also ignores tests, which may use clocks and files.
+//! Reads the workspace's Rust sources, for the checks that compare them with the manual.
 
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-
-use super::{SuiteOutcome, TestRunContext, code_map, log_targets, module_cycles, overloaded_fields};
-
-/// Identifiers that indicate sockets, clocks, tasks, entropy or other I/O.
-const IMPURE: &[&str] = &[
-    "UdpSocket",
-    "TcpStream",
-    "TcpListener",
-    "UnixStream",
-    "UnixDatagram",
-    "UnixListener",
-    "socket2",
-    "Instant",
-    "SystemTime",
-    "UNIX_EPOCH",
-    "tokio",
-    "actix",
-    "async",
-    "await",
-    "thread",
-    "spawn",
-    "sleep",
-    "rand",
-    "getrandom",
-    "RandomState",
-    "OsRng",
-    "process",
-    "nix",
-    "libc",
-    "println",
-    "eprintln",
-];
-/// Identifiers that indicate file access, which only the cluster's Raft log may use.
-const FILES: &[&str] = &["File", "OpenOptions", "std::fs", "std::env"];
-
-/// The directories that must be pure, each with the files and directories in it that may do I/O.
-const PURE: &[(&str, &[&str])] = &[
-    ("protocol/src", &[]),
-    ("ppp/src", &[]),
-    ("cluster/src", &["cluster/src/log"]),
-    ("node/dataplane/src", &[]),
-    ("node/lns/src", &[]),
-    ("node/aaa/src", &[]),
-    ("node/runtime/src/accounting/outbox", &[]),
-    ("node/runtime/src/traffic", &[]),
-    ("node/runtime/src/table/engine", &[]),
-    ("node/control/src/engine", &[]),
-    ("node/src/call", &["node/src/call/driver.rs"]),
-    ("node/import/src", &[]),
-    (
-        "node/monitoring/src/history/outages",
-        &[
-            "node/monitoring/src/history/outages/census.rs",
-            "node/monitoring/src/history/outages/monitor.rs",
-            "node/monitoring/src/history/outages/stored.rs",
-        ],
-    ),
-];
-
-/// Directories that may contain `unsafe`.
-const UNSAFE_ALLOWED: &[&str] = &["node/io/src"];
-const MEMBERS: &[&str] = &["protocol", "ppp", "cluster", "node", "testbed"];
-
-pub fn run(context: &TestRunContext) -> SuiteOutcome {
-    let mut outcome = SuiteOutcome::default();
-    for (directory, except) in PURE {
-        outcome.add(directory, fail_if_any(impurities(&context.workspace, directory, except)));
-    }
-    outcome.add("unsafe code", fail_if_any(unsafe_code(&context.workspace)));
-    outcome.add("the code map", code_map::differences(&context.workspace).and_then(fail_if_any));
-    outcome.add("log targets", fail_if_any(log_targets::find(&context.workspace)));
-    outcome.add("module cycles", fail_if_any(module_cycles::find(&context.workspace)));
-    outcome.add("overloaded fields", fail_if_any(overloaded_fields::find(&context.workspace)));
-    outcome
-}
-
-fn fail_if_any(findings: Vec<String>) -> Result<(), String> {
-    if findings.is_empty() { Ok(()) } else { Err(findings.join("\n")) }
-}
-
-fn impurities(workspace: &Path, directory: &str, except: &[&str]) -> Vec<String> {
-    let mut findings = Vec::new();
-    let mut files = sources(&workspace.join(directory));
-    files.extend(Some(workspace.join(directory).with_extension("rs")).filter(|root| root.is_file()));
-    if files.is_empty() {
-        findings.push(format!("{directory}: no source files found"));
-    }
-    for path in files {
-        let location = relative(workspace, &path);
-        if except.iter().any(|exempt| location.starts_with(exempt)) {
-            continue;
-        }
-        let code = without_tests(&code_of(&path));
-        findings.extend(find_words(&code, IMPURE, &location));
-        findings.extend(find_words(&code, FILES, &location));
-    }
-    findings
-}
-
-fn unsafe_code(workspace: &Path) -> Vec<String> {
-    let all = MEMBERS.iter().flat_map(|member| sources(&workspace.join(member)));
-    let files = all.map(|path| (relative(workspace, &path), path));
-    let outside = files.filter(|(location, _)| !UNSAFE_ALLOWED.iter().any(|dir| location.starts_with(dir)));
-    outside.flat_map(|(location, path)| find_words(&code_of(&path), &["unsafe"], &location)).collect()
-}
 
 /// Returns all Rust source files under a directory, sorted.
 pub fn sources(dir: &Path) -> Vec<PathBuf> {
@@ -137,11 +29,12 @@ pub fn crate_sources(workspace: &Path, directory: &str) -> Vec<PathBuf> {
     found
 }
 
-pub(crate) fn relative(workspace: &Path, path: &Path) -> String {
+pub fn relative(workspace: &Path, path: &Path) -> String {
     path.strip_prefix(workspace).unwrap_or(path).display().to_string()
 }
 
-pub(crate) fn code_of(path: &Path) -> String {
+/// The file without its comments and literals, or nothing if it has only tests.
+pub fn code_of(path: &Path) -> String {
     if is_tests(path) { String::new() } else { strip(&fs::read_to_string(path).unwrap_or_default()) }
 }
 
@@ -158,23 +51,6 @@ pub fn without_tests(code: &str) -> String {
         pair[0].trim() == "#[cfg(test)]" && pair[1].contains("mod ") && pair[1].ends_with('{')
     });
     lines[..tests.unwrap_or(lines.len())].join("\n")
-}
-
-/// Every whole-word occurrence of the words, as `file:line: word`.
-fn find_words(code: &str, words: &[&str], location: &str) -> Vec<String> {
-    let part_of_name = |character: char| character.is_alphanumeric() || character == '_';
-    let is_whole_word = |line: &str, start: usize, word: &str| {
-        !line[..start].ends_with(part_of_name) && !line[start + word.len()..].starts_with(part_of_name)
-    };
-    let mut found = Vec::new();
-    for (number, line) in code.lines().enumerate() {
-        for word in words {
-            if line.match_indices(word).any(|(start, _)| is_whole_word(line, start, word)) {
-                found.push(format!("{location}:{}: {word}", number + 1));
-            }
-        }
-    }
-    found
 }
 
 /// Replaces each comment and each string or character literal with a space, and keeps the line numbers.
@@ -256,19 +132,13 @@ mod tests {
     #[test]
     fn comments_and_literals_are_ignored() {
         let source = "let a = \"Instant \\\" Instant\"; // Instant\nlet b = r#\"Instant\"#; /* Instant */ let c: &'a Instant;";
-        assert_eq!(find_words(&strip(source), &["Instant"], "x.rs"), ["x.rs:2: Instant"]);
+        assert_eq!(strip(source), "let a =  ;  \nlet b =  ;   let c: &'a Instant;");
     }
 
     #[test]
     fn string_literals_are_found_outside_comments() {
         let source = "// \"a\"\nlet b = ('\"', \"b \\\" b\", r#\"c \" c\"#);";
         assert_eq!(string_literals(source), ["\"b \\\" b\"", "r#\"c \" c\"#"]);
-    }
-
-    #[test]
-    fn only_whole_words_match() {
-        let code = "let operand = random();\nuse rand::rng;";
-        assert_eq!(find_words(code, &["rand"], "x.rs"), ["x.rs:2: rand"]);
     }
 
     #[test]

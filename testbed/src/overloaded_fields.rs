@@ -4,9 +4,7 @@
 //! The fields are public, so the compiler cannot enforce this. The scan is textual: it looks for the fields'
 //! names, and [`OTHER_TYPES`] lists the code in which such a name belongs to another type.
 
-use std::path::Path;
-
-use super::purity::{code_of, crate_sources, relative, without_tests};
+use holdfast_testbed::sources::{code_of, crate_sources, relative, without_tests};
 
 /// Paths that may use the fields directly: the accessors, and the sample records for the library's own tests.
 const EXEMPT: [&str; 2] = ["cluster/src/overloaded", "cluster/src/testing.rs"];
@@ -35,9 +33,9 @@ const OTHER_TYPES: [(&str, &str); 8] = [
     ("node/src/cli/tunnels.rs", "info.peer_window"),
 ];
 
-/// Reports each direct use of an overloaded field outside tests.
-pub(super) fn find(workspace: &Path) -> Vec<String> {
-    let mut findings = Vec::new();
+#[test]
+fn only_the_accessors_use_overloaded_fields() {
+    let (workspace, mut findings) = (crate::manual_checks::workspace(), Vec::new());
     for path in ["cluster", "node"].into_iter().flat_map(|directory| crate_sources(workspace, directory)) {
         let file = relative(workspace, &path);
         if EXEMPT.iter().any(|exempt| file.starts_with(exempt)) {
@@ -48,7 +46,7 @@ pub(super) fn find(workspace: &Path) -> Vec<String> {
         findings
             .extend(uses.map(|found| format!("{file}: {found}: use an accessor of cluster/src/overloaded")));
     }
-    findings
+    assert_eq!(findings, [""; 0]);
 }
 
 fn raw_uses(code: &str) -> Vec<String> {
