@@ -47,8 +47,6 @@ use tokio::sync::mpsc;
 
 use start::RunningNode;
 
-const LOG_TARGET: &str = "holdfast::server";
-
 /// Runs a node until a signal, a command or a failure stops it. `parent` is the connection to the parent
 /// process, if there is one.
 ///
@@ -78,24 +76,18 @@ pub(crate) fn run(
             () = signals.stop() => return Ok(ExitCode::SUCCESS),
             () = promotion::restart_due() => return Ok(ExitCode::SUCCESS),
             task = tasks::fatal_failure() => {
-                tracing::error!(target: LOG_TARGET, task, "the node cannot start without this task");
+                tracing::error!(task, "the node cannot start without this task");
                 return Ok(ExitCode::FAILURE);
             }
             () = changed => {
-                tracing::warn!(target: LOG_TARGET, "the configuration changed while the node was starting; exiting so that the \
+                tracing::warn!("the configuration changed while the node was starting; exiting so that the \
                                 node can be restarted with the new configuration");
                 return Ok(ExitCode::FAILURE);
             }
             never = startup_status::unblock_service_manager(is_member) => never,
         };
         let (shared, process) = (node.shared.clone(), node.process.clone());
-        let backend = Arc::new(NodeBackend::new(
-            shared.clone(),
-            process.clone(),
-            stop.clone(),
-            source,
-            log,
-        ));
+        let backend = Arc::new(NodeBackend::new(shared.clone(), process.clone(), stop.clone(), source, log));
         shared.radius.sign_on(&process.pulses);
         let health = HealthMonitor::start(process.sources(&shared), node.presence.clone())?;
         background::spawn(&mut node, &backend, stop);

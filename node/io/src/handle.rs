@@ -34,8 +34,6 @@ use super::xdp::{FastPath, FastPathConfig, FastPathError, RingBufferReader, Usab
 
 pub mod audit;
 
-const LOG_TARGET: &str = "holdfast::io::handle";
-
 /// The addressing for the outgoing PPP frames of one session. It is independent of the forwarding table, so
 /// that the last frame of a removed session can still be sent.
 #[derive(Clone, Debug)]
@@ -232,9 +230,9 @@ impl Dataplane {
         let started = FastPath::start(config, until, tap, succession);
         match &started {
             Err(why) if config.interfaces.is_empty() => {
-                tracing::info!(target: LOG_TARGET, "fast path: off: {why}")
+                tracing::info!("fast path: off: {why}")
             }
-            Err(why) => tracing::warn!(target: LOG_TARGET, "fast path: off: {why}"),
+            Err(why) => tracing::warn!("fast path: off: {why}"),
             Ok(fast) => {
                 let (threads, wakes): (_, Vec<_>) =
                     inner.links.iter().map(|link| (link.ring.clone(), link.remote.wake.clone())).unzip();
@@ -521,7 +519,7 @@ impl SharedDataplaneState {
         let threads = std::mem::take(&mut *self.threads());
         for thread in threads {
             if thread.join().is_err() {
-                tracing::error!(target: LOG_TARGET, "a packet thread panicked");
+                tracing::error!("a packet thread panicked");
             }
         }
     }

@@ -8,8 +8,6 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
-const LOG_TARGET: &str = "holdfast::io::own_address";
-
 /// The `rp_filter` value for strict reverse path filtering (RFC 3704).
 const STRICT: u8 = 1;
 /// An arbitrary port for `connect`. No packet is sent to it.
@@ -37,7 +35,6 @@ impl AcceptedSources {
         let _ = fs::write(setting(name, "send_redirects"), "0");
         if let Err(error) = fs::write(setting(name, "accept_local"), "1") {
             tracing::info!(
-                target: LOG_TARGET,
                 %error,
                 "cannot set net.ipv4.conf.{name}.accept_local: ICMP errors use the destination of the \
                  original packet as their source address"

@@ -26,8 +26,6 @@ use super::netlink::{Link, Netlink};
 use super::{Dataplane, socket};
 use crate::tasks::Task;
 
-const LOG_TARGET: &str = "holdfast::io::ipsec";
-
 /// How often the interfaces are read, and a failed read of the SAs is repeated.
 const POLL: Duration = Duration::from_secs(1);
 /// After reading all SAs, the monitor pauses for this multiple of the time that the read took, which bounds
@@ -165,7 +163,7 @@ impl Monitor {
             self.update(TableUpdate::IpsecChannels(channels.clone()));
         }
         for problem in problems.iter().filter(|problem| !before.problems.contains(problem)) {
-            tracing::warn!(target: LOG_TARGET, "{problem}");
+            tracing::warn!("{problem}");
         }
         let rules = settings.rules.clone();
         self.view.store(Arc::new(IpsecSnapshot { rules, channels, problems }));
@@ -262,7 +260,6 @@ fn delete(xfrm: &mut Netlink, orphans: &orphaned_sas::OrphanedSasAndPolicies<'_>
     let has_deleted = sas + policies > 0;
     if has_deleted {
         tracing::info!(
-            target: LOG_TARGET,
             sas,
             policies,
             "deleted old IPsec state whose marks the IKE daemon has reused, as after a crash"

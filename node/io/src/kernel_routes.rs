@@ -17,8 +17,6 @@ use ipnet::IpNet;
 use super::netlink::{Netlink, ROUTE_PROTOCOL, Route};
 use super::{TunInterfaceHandle, clock};
 
-const LOG_TARGET: &str = "holdfast::io::kernel_routes";
-
 /// Interval for retrying failed route changes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// `RT_TABLE_MAIN`.
@@ -100,7 +98,7 @@ impl KernelRoutes {
             Ok(()) => {
                 self.present.insert(net);
                 if self.failed.remove(&net) {
-                    tracing::info!(target: LOG_TARGET, %net, "added the route to the TUN device after an earlier failure");
+                    tracing::info!(%net, "added the route to the TUN device after an earlier failure");
                 }
             }
             Err(error) => {
@@ -111,7 +109,7 @@ impl KernelRoutes {
                         }
                         _ => "",
                     };
-                    tracing::error!(target: LOG_TARGET, %net, "a subscriber's network cannot be routed to the TUN: {error}{hint}");
+                    tracing::error!(%net, "a subscriber's network cannot be routed to the TUN: {error}{hint}");
                 }
             }
         }
@@ -124,7 +122,7 @@ impl KernelRoutes {
         {
             self.present.insert(net);
             self.failed.insert(net);
-            throttled!(warn, target: LOG_TARGET, %net, "cannot remove a route to the TUN device: {error}");
+            throttled!(warn, %net, "cannot remove a route to the TUN device: {error}");
         }
     }
 

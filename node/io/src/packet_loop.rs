@@ -82,8 +82,6 @@ mod tunnel_switching;
 mod update_order_tests;
 mod vrfs;
 
-const LOG_TARGET: &str = "holdfast::io::shard";
-
 /// The settings, descriptors and channels that a packet thread starts with.
 pub(crate) struct PacketThreadResources {
     pub(crate) settings: ShardSettings,
@@ -306,7 +304,6 @@ impl Worker {
         if let Some(index) = ready.tun {
             if ready.poller.is_broken(index) {
                 tracing::error!(
-                    target: LOG_TARGET,
                     shard = self.shard.settings.shard,
                     "the TUN device was removed; this packet thread cannot forward packets to or from the \
                      core"

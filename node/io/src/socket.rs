@@ -19,8 +19,6 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use super::steering;
 
-const LOG_TARGET: &str = "holdfast::io::socket";
-
 /// Requested size of each socket buffer in bytes, enough for about ten milliseconds at 4 Gb/s.
 const BUFFER: usize = 4 << 20;
 
@@ -169,7 +167,6 @@ impl SocketGroup {
         }
         if let Some(error) = refused {
             tracing::warn!(
-                target: LOG_TARGET,
                 %error,
                 "the kernel does not support UDP_GRO (added in Linux 5.0): datagrams are received one at a \
                  time, which uses more CPU"

@@ -35,8 +35,6 @@ use tokio::task::{JoinError, JoinHandle};
 pub use self::failure::Failure;
 use crate::clock;
 
-const LOG_TARGET: &str = "holdfast::tasks";
-
 /// Bounded, because the names are literals.
 static FAILURES: Mutex<BTreeMap<&str, Failure>> = Mutex::new(BTreeMap::new());
 static FATAL_FAILURE: SetOnce<&str> = SetOnce::const_new();
@@ -166,7 +164,7 @@ impl Task {
         if let Some(metrics) = METRICS.get() {
             metrics.count(Counter::TaskFailures);
         }
-        throttled!(error, target: LOG_TARGET, task = self.name, "a background task panicked; please report this bug");
+        throttled!(error, task = self.name, "a background task panicked; please report this bug");
     }
 }
 

@@ -75,8 +75,6 @@ mod trunks;
 mod update_queue;
 mod vrf_maps;
 
-const LOG_TARGET: &str = "holdfast::io::fast";
-
 /// How long the XDP program keeps forwarding after the last renewal, in addition to [`XdpRestartState::linger`].
 /// It allows for late renewals.
 const LEASE: Duration = Duration::from_secs(1);
@@ -283,7 +281,6 @@ impl FastPath {
     ) {
         let warn = |why: FastPathError| {
             tracing::warn!(
-                target: LOG_TARGET,
                 "fast path: downloads at their rate limit will use more CPU, because the kernel refused their ring buffers; \
                  check the memory limit, and restart the node: {why}"
             );
@@ -615,7 +612,7 @@ impl FastPathInner {
     fn publish(&self, now: FastPathStatus) {
         let before = std::mem::replace(&mut *self.status.lock(), now.clone());
         if before != now {
-            tracing::info!(target: LOG_TARGET, "fast path: {now}");
+            tracing::info!("fast path: {now}");
         }
     }
 }
@@ -667,7 +664,7 @@ impl BpfMapState {
                 return;
             }
             if let Err(error) = self.kernel.apply(&change) {
-                tracing::error!(target: LOG_TARGET, %error, "the fast path is off: the kernel rejected an eBPF map update");
+                tracing::error!(%error, "the fast path is off: the kernel rejected an eBPF map update");
                 self.is_broken = true;
                 let _ = self.kernel.set_lease(0);
                 return;

@@ -38,8 +38,6 @@ use self::connections::{CONNECTION_LIFETIME_MAX, Stream, listen};
 pub use self::tls::ReloadingCertificate;
 use holdfast_config::sections::http::HttpConfig;
 
-const LOG_TARGET: &str = "holdfast::http";
-
 /// The minimum pause between two renderings of `/metrics`, so that scrapes leave time for probes and for the
 /// other tasks of this thread.
 const METRICS_PAUSE: Duration = Duration::from_millis(20);
@@ -153,7 +151,7 @@ impl<P: MonitoringSource> MonitoringServer<P> {
             .half_close(true)
             .serve_connection(TokioIo::new(stream), service);
         if let Err(error) = connection.await {
-            tracing::debug!(target: LOG_TARGET, %error, "an HTTP connection ended early");
+            tracing::debug!(%error, "an HTTP connection ended early");
         }
     }
 

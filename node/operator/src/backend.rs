@@ -47,8 +47,6 @@ use super::queries::{
 };
 use super::{ConfigSource, StopReason, support_facts};
 
-pub(crate) const LOG_TARGET: &str = "holdfast::operator::backend";
-
 /// The warning for a process that no supervisor would restart. See [`ProcessState::is_supervised`].
 pub(crate) const UNSUPERVISED: &str = "no supervisor was detected that would restart this process: run it as a \
      service (for systemd, with Restart=always), or set HOLDFAST_SUPERVISED=1 in its environment if it does \

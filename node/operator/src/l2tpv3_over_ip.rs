@@ -6,8 +6,6 @@ use std::io;
 use holdfast_config::Config;
 use holdfast_io::SocketGroup;
 
-const LOG_TARGET: &str = "holdfast::operator::over_ip";
-
 /// The result of opening the raw sockets at start-up.
 #[derive(Debug)]
 pub enum IpTransportState {
@@ -27,7 +25,7 @@ impl IpTransportState {
             return Self::Unused;
         }
         let opened = sockets.add_ip_transport().map_or_else(Self::Failed, |()| Self::Open);
-        opened.warning(config).inspect(|warning| tracing::warn!(target: LOG_TARGET, "{warning}"));
+        opened.warning(config).inspect(|warning| tracing::warn!("{warning}"));
         opened
     }
 

@@ -23,8 +23,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::cluster::drain_and_rebalance::move_groups;
 use super::cluster::{add_and_remove, rolling_restart};
 
-const LOG_TARGET: &str = "holdfast::operator::link_resets";
-
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long to wait for the link's carrier to return. It is less than the 31 seconds after which a LAC gives
 /// up a standalone node's tunnel.
@@ -96,7 +94,6 @@ pub async fn attach(dataplane: &Dataplane, report: impl Fn(String)) {
     if !missing.is_empty() {
         let seconds = CARRIER_TIMEOUT.as_secs();
         return tracing::warn!(
-            target: LOG_TARGET,
             "fast path: {missing} still has no carrier after {seconds} s; continuing without it"
         );
     }
@@ -108,7 +105,7 @@ pub async fn attach(dataplane: &Dataplane, report: impl Fn(String)) {
         fast.wake();
         sleep(POLL_INTERVAL).await;
     }
-    tracing::info!(target: LOG_TARGET, "fast path: the link of {names} is up");
+    tracing::info!("fast path: the link of {names} is up");
 }
 
 /// Returns the interfaces that are still without a carrier.
@@ -163,11 +160,7 @@ async fn try_attach_under_lock(
         never = renewals => never,
     };
     if let Err(error) = used {
-        tracing::warn!(
-            target: LOG_TARGET,
-            "fast path: attaching the XDP program is postponed: {}",
-            error.message
-        );
+        tracing::warn!("fast path: attaching the XDP program is postponed: {}", error.message);
         explain(&error);
         sleep(RETRY_DELAY).await;
     }
@@ -229,7 +222,6 @@ async fn drain_and_withdraw(
         false => 0,
     };
     tracing::info!(
-        target: LOG_TARGET,
         groups,
         "fast path: handed over the tunnel groups; withdrawing the routes for a link reset"
     );
@@ -248,7 +240,7 @@ fn owns_groups(shared: &NodeHandles) -> bool {
 }
 
 fn log(text: String) {
-    tracing::info!(target: LOG_TARGET, "fast path: {text}");
+    tracing::info!("fast path: {text}");
 }
 
 /// Runs a blocking call of the fast path. `None` if there is no fast path, or if the call has panicked.

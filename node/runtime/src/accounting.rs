@@ -58,8 +58,6 @@ use crate::members::topics::Topic;
 use crate::table::{ProposalReplyTarget, RuntimeHandles, TableHandle};
 use crate::traffic::TrafficTotals;
 
-const LOG_TARGET: &str = "holdfast::accounting";
-
 /// How often the task polls for events without a notification: due Interim-Updates and changes of group
 /// ownership.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -261,7 +259,6 @@ impl AccountingDeliveryTask {
             self.common.metrics.hit(Limit::AccountingOutbox);
             throttled!(
                 error,
-                target: LOG_TARGET,
                 dropped = new,
                 bound = outbox_max(self.common.table.published().version()),
                 "accounting records are lost: the queue is full because no server has acknowledged them; \
@@ -317,7 +314,6 @@ impl AccountingDeliveryTask {
                 self.common.metrics.count(Counter::AccountingImpossible);
                 throttled!(
                     error,
-                    target: LOG_TARGET,
                     %why,
                     "cannot encode an Interim-Update; it is skipped"
                 );
@@ -347,7 +343,6 @@ impl AccountingDeliveryTask {
         self.outbox.sender.take_notices().iter().for_each(log_unanswered_record);
         if tally.on_given_up > 0 {
             tracing::warn!(
-                target: LOG_TARGET,
                 "no server acknowledged the Accounting-On before the first session opened; the server may \
                  still list sessions of an earlier cluster as active"
             );
@@ -355,14 +350,13 @@ impl AccountingDeliveryTask {
         let silent: Vec<String> = self.outbox.sender.silent().map(str::to_owned).collect();
         for group in silent.iter().filter(|group| !self.unresponsive.contains(group)) {
             tracing::warn!(
-                target: LOG_TARGET,
                 group,
                 records = self.outbox.sender.waiting(),
                 "no accounting server of the group answers; the pending records are kept and retried"
             );
         }
         for group in self.unresponsive.iter().filter(|group| !silent.contains(group)) {
-            tracing::info!(target: LOG_TARGET, group, "the accounting servers of the group answer again");
+            tracing::info!(group, "the accounting servers of the group answer again");
         }
         self.unresponsive = silent;
     }
@@ -378,7 +372,6 @@ fn log_unanswered_record(notice: &IgnoredRecordWarning) {
     let lasted = duration::format(notice.lasted);
     throttled!(
         warn,
-        target: LOG_TARGET,
         %session,
         %user,
         %group,

@@ -32,8 +32,6 @@ mod server_name;
 pub mod tls;
 mod udp;
 
-const LOG_TARGET: &str = "holdfast::io::radius";
-
 const TASK: Task = Task::essential("radius");
 
 /// Maximum requests queued for the thread. Further requests fail immediately with [`RadiusFailure::Busy`].
@@ -320,7 +318,6 @@ impl RadiusWorker {
                     if let Some(settings) = client.endpoint(endpoint) {
                         throttled!(
                             warn,
-                            target: LOG_TARGET,
                             server = %settings.address,
                             "the TLS connection to a RADIUS server failed or was closed: {why}"
                         );
@@ -353,16 +350,16 @@ impl RadiusWorker {
                 Output::Changed { group, server, purpose, from, to, discarded } => {
                     let (purpose, from, to_name) = (purpose.name(), from.name(), to.name());
                     if to == Health::Alive {
-                        tracing::info!(target: LOG_TARGET, group, server, purpose, from, "RADIUS server: alive");
+                        tracing::info!(group, server, purpose, from, "RADIUS server: alive");
                     } else {
                         self.metrics.count(Counter::RadiusServerLost);
                         let cause = discarded.map_or_else(String::new, |discarded| format!(": {discarded}"));
-                        tracing::warn!(target: LOG_TARGET, group, server, purpose, from, "RADIUS server: {to_name}{cause}");
+                        tracing::warn!(group, server, purpose, from, "RADIUS server: {to_name}{cause}");
                     }
                 }
                 Output::Dropped { server, why } => {
                     self.metrics.count(Counter::RadiusDropped);
-                    throttled!(warn, target: LOG_TARGET, server, "reply of a RADIUS server dropped: {why}");
+                    throttled!(warn, server, "reply of a RADIUS server dropped: {why}");
                 }
                 Output::NoRoom => self.metrics.hit(Limit::RadiusIdentifiers),
                 Output::Unwanted { token } => drop(self.callbacks.remove(&token)),
@@ -370,7 +367,6 @@ impl RadiusWorker {
                     if let Some(settings) = self.client.lock().endpoint(endpoint) {
                         throttled!(
                             warn,
-                            target: LOG_TARGET,
                             server = %settings.address,
                             "a RADIUS server is unresponsive on its TLS connection; reconnecting with the \
                              next request"
@@ -405,7 +401,6 @@ impl RadiusWorker {
                 Err(error) => {
                     throttled!(
                         warn,
-                        target: LOG_TARGET,
                         server = %settings.address,
                         "cannot open a socket to a RADIUS server: {error}"
                     );

@@ -17,8 +17,6 @@ use parking_lot::{Mutex, MutexGuard};
 
 use forwarding::{Observations, VrfForwarding};
 
-const LOG_TARGET: &str = "holdfast::vrf";
-
 /// The state of the VRFs, which the thread `vrfs` keeps current.
 #[derive(Debug, Default)]
 pub struct VrfMonitor {
@@ -99,9 +97,9 @@ impl State {
 fn log_change((old, new): (&VrfForwarding, &VrfForwarding)) {
     let vrf = &new.name;
     for fault in new.faults.iter().filter(|fault| !old.faults.contains(fault)) {
-        tracing::warn!(target: LOG_TARGET, vrf, "{fault}");
+        tracing::warn!(vrf, "{fault}");
     }
     if new.is_configured && new.faults.is_empty() && !old.faults.is_empty() {
-        tracing::info!(target: LOG_TARGET, vrf, "the VRF is up");
+        tracing::info!(vrf, "the VRF is up");
     }
 }

@@ -19,15 +19,13 @@ use super::management_endpoints::ManagementEndpoints;
 use super::start::RunningNode;
 use crate::aggregates;
 
-const LOG_TARGET: &str = "holdfast::server";
-
 /// How long the control socket waits after an error, which is most likely a lack of file descriptors.
 const SOCKET_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) fn spawn(node: &mut RunningNode, backend: &Arc<NodeBackend>, stop: mpsc::Sender<StopReason>) {
     let RunningNode { shared, process, front, tasks, coa, .. } = node;
     if let Some(text) = process.unsupervised() {
-        tracing::warn!(target: LOG_TARGET, "{text}");
+        tracing::warn!("{text}");
     }
     let socket = (front.clone(), backend.clone(), shared.metrics.clone());
     tasks.add(Phase::Stopping, Task::essential("control-socket").spawn(&socket, serve_control_socket));
@@ -56,7 +54,7 @@ async fn serve_control_socket(
     (front, backend, metrics): (Arc<ManagementEndpoints>, Arc<NodeBackend>, Arc<Metrics>),
 ) {
     while let Err(error) = api::serve(&front.listener, backend.clone(), metrics.clone()).await {
-        throttled!(error, target: LOG_TARGET, %error, "cannot serve the control socket; retrying");
+        throttled!(error, %error, "cannot serve the control socket; retrying");
         tokio::time::sleep(SOCKET_RETRY_DELAY).await;
     }
 }

@@ -19,8 +19,6 @@ use holdfast_runtime::members::Members;
 use holdfast_runtime::peers::StoredMembership;
 use tokio::time::{Instant, sleep};
 
-const LOG_TARGET: &str = "holdfast::server::data_folder";
-
 /// The file in the data directory that contains the cluster ID.
 const CLUSTER_ID_FILE: &str = "cluster";
 
@@ -73,7 +71,7 @@ pub(crate) fn check_against_config(config: &Config, past: &StoredMembership) -> 
 /// Writes the cluster ID file. If the disk is full, the next start tries again.
 fn write_cluster_id(file: &Path, id: &str) {
     if let Err(error) = atomic_file::replace(file, format!("{id}\n").as_bytes()) {
-        tracing::warn!(target: LOG_TARGET, file = %file.display(), "cannot write the cluster ID to the data directory: {error}; the next start tries again");
+        tracing::warn!(file = %file.display(), "cannot write the cluster ID to the data directory: {error}; the next start tries again");
     }
 }
 
@@ -110,7 +108,6 @@ pub(crate) async fn check_against_members(
         if reported.elapsed() > WARNING_INTERVAL {
             reported = Instant::now();
             tracing::warn!(
-                target: LOG_TARGET,
                 waited_seconds = started.elapsed().as_secs(),
                 "waiting for a quorum of the cluster: start the other members, or check why they are \
                  unreachable"

@@ -16,8 +16,6 @@ use holdfast_operator::StopReason;
 use holdfast_telemetry::metrics::Counter;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-const LOG_TARGET: &str = "holdfast::server::shards";
-
 /// A control thread is considered hung if it handles nothing for this long, not even its timer tick. A
 /// long backlog between two ticks, such as restoring all tunnels in a failover, is not a hang.
 const HANG_TIMEOUT: Duration = Duration::from_secs(2);
@@ -89,7 +87,6 @@ async fn supervise_shard(
     while !stopping.load(Relaxed) {
         if shared.table.ask(restore_tunnels(&shared.engine, index, why)).await.is_none() {
             tracing::error!(
-                target: LOG_TARGET,
                 shard = index,
                 "cannot restore this shard's tunnels: the session table does not answer"
             );
@@ -110,7 +107,6 @@ async fn supervise_shard(
         }
         shared.metrics.count(Counter::ArbiterRestarts);
         tracing::error!(
-            target: LOG_TARGET,
             shard = index,
             "the shard's control thread died; actor restarted, restoring its tunnels from the session table"
         );

@@ -13,8 +13,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::startup_status::describe_wait_reason;
 
-const LOG_TARGET: &str = "holdfast::server::ownership";
-
 /// How long a standalone node may take to become leader and take its groups. A cluster member waits for a
 /// quorum without a timeout.
 const STANDALONE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -76,7 +74,7 @@ pub(super) async fn take(
 }
 
 fn log_wait_reason(node: NodeId, waited: Duration, members: Option<&Members>) {
-    tracing::warn!(target: LOG_TARGET, waited_seconds = waited.as_secs(), "{}", describe_wait_reason(node, members));
+    tracing::warn!(waited_seconds = waited.as_secs(), "{}", describe_wait_reason(node, members));
 }
 
 /// Proposes `Take`, the command that claims the groups, once. Returns the incarnation number, or `None` if

@@ -16,8 +16,6 @@ use holdfast_io::{
 
 use super::StartError;
 
-const LOG_TARGET: &str = "holdfast::server::device";
-
 /// How long to wait for a busy TUN device.
 const TUN_BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -51,7 +49,6 @@ pub(crate) fn open_tun(
         Ok(tun) => {
             if !host::forwards_ipv4() {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     "IPv4 forwarding is disabled in the kernel, so subscribers can reach only this host; run \
                      sysctl net.ipv4.ip_forward=1"
                 );
@@ -60,7 +57,6 @@ pub(crate) fn open_tun(
                 && !host::forwards_ipv6()
             {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     "IPv6 forwarding is disabled in the kernel, so subscribers can reach only this host; run \
                      sysctl net.ipv6.conf.all.forwarding=1"
                 );
@@ -70,14 +66,13 @@ pub(crate) fn open_tun(
         Err(error) if config.tun.enabled == TunMode::Always => Err(StartError::Tun(error)),
         Err(error) if config.tun.enabled == TunMode::Optional => {
             tracing::warn!(
-                target: LOG_TARGET,
                 "subscriber traffic is not forwarded: {error}; L2TP and PPP still work, and the node answers \
                  pings to its own address"
             );
             Ok(Err(error.to_string()))
         }
         Err(error) => {
-            tracing::error!(target: LOG_TARGET, "this node refuses calls because it cannot forward subscriber traffic: {error}");
+            tracing::error!("this node refuses calls because it cannot forward subscriber traffic: {error}");
             Ok(Err(error.to_string()))
         }
     }
@@ -105,7 +100,7 @@ pub(crate) fn start_anycast(
 ) -> Result<Option<Arc<AnycastService>>, StartError> {
     let Some(tun) = tun else {
         if config.anycast.is_some() {
-            tracing::warn!(target: LOG_TARGET, "the anycast address is not announced because there is no TUN interface");
+            tracing::warn!("the anycast address is not announced because there is no TUN interface");
         }
         return Ok(None);
     };
@@ -130,7 +125,7 @@ pub(crate) fn spread_downloads(config: &Config, tun: &Tun) -> Option<String> {
     let text = format!(
         "each tunnel's downloads use one packet thread, because spreading them needs CAP_BPF: {error}"
     );
-    tracing::info!(target: LOG_TARGET, "{text}");
+    tracing::info!("{text}");
     Some(text)
 }
 
@@ -153,7 +148,6 @@ pub(crate) fn exempt_from_conntrack(config: &Config, has_tun: bool) -> Option<No
     let created = NotrackTable::make(&config.tun.name, &ports);
     created.inspect_err(|error| {
         tracing::error!(
-            target: LOG_TARGET,
             "cannot exempt subscriber packets from connection tracking ([tun] conntrack), so a firewall may \
              drop them: nf_tables: {error}"
         );
@@ -168,7 +162,6 @@ pub(crate) fn suppress_port_unreachable(config: &Config, has_tun: bool) {
     }
     if let Err(error) = netlink::suppress_port_unreachable(&config.tun.name, &l2tp_ports(config)) {
         tracing::warn!(
-            target: LOG_TARGET,
             "cannot suppress ICMP Port Unreachable: nf_tables: {error}. While the daemon is down, these messages \
              make some LACs close their tunnels, and quote packets that IPsec has decrypted; use a kernel with \
              CONFIG_NF_TABLES_INET"

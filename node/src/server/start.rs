@@ -65,8 +65,6 @@ use super::kernel_setup::{
 use super::management_endpoints::ManagementEndpoints;
 use super::{bootstrap, cluster_identity_check, control_threads, host_resources, peer_setup};
 
-const LOG_TARGET: &str = "holdfast::server::start";
-
 /// Why the node did not start.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StartError {
@@ -313,7 +311,6 @@ impl RunningNode {
         let shards = control_threads::ShardSupervisor::start(&shared, inboxes, &registry, &stop)?;
         host_resources::check_spare_threads()?;
         tracing::info!(
-            target: LOG_TARGET,
             tunnels = shared.directory.tunnels(),
             sessions = shared.directory.sessions(),
             shards = count,
@@ -348,7 +345,7 @@ fn resources_for_keeper(
 ) -> Option<DaemonDescriptors> {
     let own = tun.filter(|_| kernel_setup::fast_path_lingers(config)).and_then(|tun| {
         let own = DaemonDescriptors::new(config, sockets, tun);
-        own.inspect_err(|error| tracing::warn!(target: LOG_TARGET, "keeper: the fast path stops if the daemon exits: {error}"))
+        own.inspect_err(|error| tracing::warn!("keeper: the fast path stops if the daemon exits: {error}"))
             .ok()
     });
     if own.is_none() {
@@ -507,7 +504,6 @@ fn open_table(
     };
     if let Some(cut) = &recovery.cut {
         tracing::warn!(
-            target: LOG_TARGET,
             path = %cut.path.display(),
             offset = cut.offset,
             octets = cut.octets,
@@ -516,7 +512,6 @@ fn open_table(
         );
     }
     tracing::info!(
-        target: LOG_TARGET,
         tunnels = replica.table().tunnel_count(),
         sessions = replica.table().session_count(),
         "session table recovered"

@@ -24,8 +24,6 @@ use tokio::time::sleep;
 
 use super::StartError;
 
-const LOG_TARGET: &str = "holdfast::server::waiting";
-
 /// A member that can reach the other members is ready within this time.
 const STARTUP_GRACE: Duration = Duration::from_secs(5);
 
@@ -60,7 +58,7 @@ impl StartupStatus {
     pub(crate) fn set_wait_reason(&self, text: Option<String>) {
         let changed = self.message.load().as_deref() != text.as_ref();
         if let Some(text) = text.as_ref().filter(|_| changed) {
-            tracing::warn!(target: LOG_TARGET, "{text}");
+            tracing::warn!("{text}");
         }
         if changed {
             self.message.store(text.map(Arc::new));
@@ -84,7 +82,6 @@ impl StartupStatus {
             failure.remedy()
         );
         tracing::error!(
-            target: LOG_TARGET,
             log_index = failure.log_index,
             command = failure.command,
             tunnel = failure.tunnel_id,
@@ -136,7 +133,6 @@ pub(crate) async fn serve_control_socket(
     let backend = Arc::new(StartupCommandHandler(waits));
     let ended = api::serve(listener, backend, metrics).await;
     tracing::warn!(
-        target: LOG_TARGET,
         error = ended.err().map(|error| error.to_string()),
         "the control socket is unavailable until the node is ready"
     );

@@ -19,8 +19,6 @@ use tokio::time::Instant;
 
 use super::start::RunningNode;
 
-const LOG_TARGET: &str = "holdfast::server::stop";
-
 /// How often to check whether all tunnels have closed.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -67,7 +65,6 @@ impl RunningNode {
         let code = match why {
             StopReason::Keep => {
                 tracing::info!(
-                    target: LOG_TARGET,
                     sessions = self.shared.directory.sessions(),
                     "stopping; the sessions are kept for the next start"
                 );
@@ -80,13 +77,12 @@ impl RunningNode {
                 ExitCode::SUCCESS
             }
             StopReason::Broken(why) if failure.is_none() && holdfast_io::tasks::has_fatal_failure() => {
-                tracing::error!(target: LOG_TARGET, "{why}; the node is exiting, and the sessions are kept");
+                tracing::error!("{why}; the node is exiting, and the sessions are kept");
                 ExitCode::FAILURE
             }
             StopReason::Broken(why) => {
                 let remedy = failure.cloned().unwrap_or_default().remedy();
                 tracing::error!(
-                    target: LOG_TARGET,
                     "the session table cannot go on: {why}; the node is exiting, and sessions are kept as \
                      last written to disk. {remedy}"
                 );
@@ -99,7 +95,7 @@ impl RunningNode {
         if self.shared.members.as_ref().is_some_and(|members| !disconnects || members.could_take_over()) {
             // Transfer the leadership, so that no election is needed.
             if let Some(leader) = add_and_remove::transfer_leadership(&self.shared).await {
-                tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
+                tracing::info!(leader = leader.get(), "transferred the leadership");
             }
         }
         self.shared.table.stop();
@@ -126,7 +122,7 @@ impl RunningNode {
     /// acknowledged or timed out.
     async fn disconnect_all(&self) {
         let sessions = self.own_sessions();
-        tracing::info!(target: LOG_TARGET, sessions, "disconnecting all sessions of this node");
+        tracing::info!(sessions, "disconnecting all sessions of this node");
         let deadline = Instant::now() + DISCONNECT_TIMEOUT;
         let mut close = Instant::now();
         while Instant::now() < deadline {
@@ -139,7 +135,7 @@ impl RunningNode {
                 return;
             }
         }
-        tracing::warn!(target: LOG_TARGET, "some LACs did not acknowledge the StopCCN for their tunnels");
+        tracing::warn!("some LACs did not acknowledge the StopCCN for their tunnels");
     }
 
     /// Sends StopCCN on each of this node's tunnels that is not closing yet.

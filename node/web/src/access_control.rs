@@ -29,8 +29,6 @@ pub(crate) use fair_shares::StreamSlot;
 pub(crate) use password_check::{BROWSER_COOKIE, KnownBrowser};
 pub(crate) use request_limits::{AnonymousRequest, RequestLimits};
 
-const LOG_TARGET: &str = "holdfast::web::guard";
-
 /// The cookie of a console login.
 pub(crate) const LOGIN_COOKIE: &str = "holdfast_login";
 /// The form field with the CSRF token, which proves that the form comes from the console.
@@ -196,10 +194,10 @@ impl WebState {
         let (client, reason) = (connection(parts).client, failure.error.message.as_str());
         if bearer_token(&parts.headers).is_some() {
             self.metrics().count(Counter::WebLoginsFailed);
-            throttled!(warn, target: LOG_TARGET, %client, reason, "a request to the HTTP API had a wrong token");
+            throttled!(warn, %client, reason, "a request to the HTTP API had a wrong token");
         } else if single_sign_on::is_attempted(&parts.headers) {
             self.metrics().count(Counter::WebLoginsFailed);
-            throttled!(warn, target: LOG_TARGET, %client, reason, "a single sign-on failed");
+            throttled!(warn, %client, reason, "a single sign-on failed");
         }
     }
 }

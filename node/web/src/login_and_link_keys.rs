@@ -25,8 +25,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Notify;
 
-const LOG_TARGET: &str = "holdfast::web::keyring";
-
 /// The name of the key file in the data directory.
 const FILE: &str = "web-keys";
 const VERSION: u32 = 1;
@@ -123,7 +121,6 @@ impl Keyring {
                     Ok(Ok(())) => stored = keys,
                     Ok(Err(error)) => throttled!(
                         warn,
-                        target: LOG_TARGET,
                         "cannot write {FILE} in the data directory: {error}; console logins and graph links may end when this node restarts"
                     ),
                     Err(_) => {}
@@ -208,7 +205,6 @@ fn load(file: &Path) -> KeyringContents {
     fs::read(file).and_then(parse).unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
             tracing::warn!(
-                target: LOG_TARGET,
                 "cannot read {}: {error}; the console logins and graph links of this node have ended",
                 file.display()
             );

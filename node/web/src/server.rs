@@ -24,8 +24,6 @@ use super::error::RequestFailure;
 use super::reverse_proxy::Scheme;
 use super::{WebState, with_security_headers};
 
-const LOG_TARGET: &str = "holdfast::web::server";
-
 /// Threads for searches, disk reads and password checks. With the server's own thread, they bound its CPU use.
 const BLOCKING_THREADS: usize = 3;
 
@@ -106,7 +104,7 @@ impl Server {
             handler.clone().serve_connection(stream, Connection { client, scheme, slot })
         };
         tokio::spawn(connections::accept(listener, self.certificate.clone(), self.slots.clone(), serve));
-        tracing::info!(target: LOG_TARGET, %address, tls = self.certificate.is_some(), "serving the console and the HTTP API");
+        tracing::info!(%address, tls = self.certificate.is_some(), "serving the console and the HTTP API");
         Ok(())
     }
 
@@ -124,7 +122,7 @@ impl RequestHandler {
             async { Ok::<_, !>(with_security_headers(self.handle_request(request).await)) }
         });
         if let Err(error) = connections::http1().serve_connection(TokioIo::new(stream), service).await {
-            tracing::debug!(target: LOG_TARGET, %error, "an HTTP connection ended early");
+            tracing::debug!(%error, "an HTTP connection ended early");
         }
     }
 

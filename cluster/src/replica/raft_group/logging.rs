@@ -2,8 +2,6 @@
 
 use slog::{Drain, Logger, OwnedKVList, Record, o};
 
-const LOG_TARGET: &str = "holdfast_cluster::replica::raft_group::logging";
-
 /// A `slog` drain that writes to `tracing`. Raft's info level becomes debug, because it is too detailed for
 /// operators.
 struct TracingDrain;
@@ -15,13 +13,13 @@ impl Drain for TracingDrain {
     fn log(&self, record: &Record<'_>, _values: &OwnedKVList) -> Result<(), slog::Never> {
         match record.level() {
             slog::Level::Critical | slog::Level::Error => {
-                tracing::error!(target: LOG_TARGET, "raft: {}", record.msg())
+                tracing::error!("raft: {}", record.msg())
             }
-            slog::Level::Warning => tracing::warn!(target: LOG_TARGET, "raft: {}", record.msg()),
+            slog::Level::Warning => tracing::warn!("raft: {}", record.msg()),
             slog::Level::Info | slog::Level::Debug => {
-                tracing::debug!(target: LOG_TARGET, "raft: {}", record.msg())
+                tracing::debug!("raft: {}", record.msg())
             }
-            slog::Level::Trace => tracing::trace!(target: LOG_TARGET, "raft: {}", record.msg()),
+            slog::Level::Trace => tracing::trace!("raft: {}", record.msg()),
         }
         Ok(())
     }

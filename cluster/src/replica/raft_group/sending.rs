@@ -15,8 +15,6 @@ use crate::replica::consensus::Consensus;
 use crate::replica::snapshot_transfer::{self, ReceivedSnapshot, SnapshotReceiver, SnapshotSender};
 use crate::replica::{Lineage, ReplicaError};
 
-const LOG_TARGET: &str = "holdfast_cluster::replica::raft_group::sending";
-
 impl RaftGroup {
     pub(super) fn send(&mut self, messages: Vec<Message>) {
         let mut image_used = false;
@@ -110,7 +108,7 @@ impl RaftGroup {
         let (taken, arrived) = match SnapshotReceiver::take(&mut self.incoming, from, part) {
             Ok(taken) => taken,
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "rejected a part of a snapshot");
+                tracing::debug!(from = from.get(), %error, "rejected a part of a snapshot");
                 self.dropped += 1;
                 return Ok(());
             }

@@ -44,8 +44,6 @@ pub(crate) use tunnel_settings::link_config;
 pub(super) use tunnel_settings::protocol_secret;
 pub(crate) use tunnel_settings::settings;
 
-const LOG_TARGET: &str = "holdfast::actors::accept";
-
 /// Handles a control message with tunnel ID 0. `relayed` means that another node passed it on, because that
 /// node owns no tunnel groups (ranges of tunnel IDs) or has no free ID in them.
 pub(crate) fn on_sccrq(
@@ -299,6 +297,6 @@ pub(crate) fn on_established(shard: &ShardContext, tunnel: TunnelId) {
     let shared = &shard.shared;
     shared.metrics.count(Counter::TunnelsOpened);
     if let Some(facts) = shared.directory.tunnel(tunnel) {
-        tracing::info!(target: LOG_TARGET, profile = %facts.profile, "tunnel established");
+        tracing::info!(profile = %facts.profile, "tunnel established");
     }
 }

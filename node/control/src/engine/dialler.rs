@@ -36,8 +36,6 @@ use target::TunnelSharing;
 mod dns;
 mod target;
 
-const LOG_TARGET: &str = "holdfast::actors::dialler";
-
 /// The result of [`dial`].
 #[derive(Debug)]
 pub(crate) enum DialOutcome {
@@ -243,7 +241,7 @@ pub(crate) fn on_closed(
     }
     let cause = EscapedText(&cause);
     if is_expected {
-        return tracing::info!(target: LOG_TARGET, name, %endpoint, %cause, "the tunnel to another LNS is closed");
+        return tracing::info!(name, %endpoint, %cause, "the tunnel to another LNS is closed");
     }
     let remedy = match closed {
         CloseReason::Peer(Some(result)) | CloseReason::Local(result)
@@ -258,5 +256,5 @@ pub(crate) fn on_closed(
         _ if is_silent => ": the LNS does not answer; check that it is running and reachable over UDP",
         _ => "",
     };
-    throttled!(of Some(endpoint.ip()) => warn, target: LOG_TARGET, name, %endpoint, %cause, "the tunnel to another LNS is down{remedy}");
+    throttled!(of Some(endpoint.ip()) => warn, name, %endpoint, %cause, "the tunnel to another LNS is down{remedy}");
 }

@@ -14,8 +14,6 @@ use holdfast_telemetry::throttled;
 use super::accept::protocol_secret;
 use super::{ControlPlaneState, ShardContext};
 
-const LOG_TARGET: &str = "holdfast::actors::v3";
-
 /// Whether all members can take over an L2TPv3 tunnel.
 pub(super) fn is_supported(shared: &ControlPlaneState) -> bool {
     shared.table.published().version() >= L2TPV3_FROM
@@ -64,7 +62,6 @@ pub(super) fn report_digest(shared: &ControlPlaneState, peer: SocketAddr, error:
     shared.metrics.count(Counter::DigestRefused);
     throttled!(
         of Some(peer.ip()) => warn,
-        target: LOG_TARGET,
         %peer,
         "L2TPv3 control message dropped: {error}; configure the same secret on the peer and in its [[lac]] or [[site]], \
          and turn on the peer's digest authentication"

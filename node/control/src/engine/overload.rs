@@ -11,7 +11,6 @@ use super::call_scheduler::{CALLS_WAITING_MAX, CallScheduler};
 use super::setup_window::{LoadSample, SLOW_ENTRY};
 use super::{ControlPlaneState, ShardContext, TunnelInput, session};
 
-const LOG_TARGET: &str = "holdfast::actors::overload";
 /// The history keeps fewer shed calls than this anyway.
 const SHED_RECORDS_PER_REPORT: u32 = 64;
 
@@ -100,8 +99,8 @@ fn report_node(shared: &ControlPlaneState, now: Duration) {
         (monitor.current(), monitor.tick(now, shared.metrics.get(Counter::SessionsOpened)));
     shared.cluster.iter().zip(message).for_each(|(cluster, message)| cluster.broadcast(&message));
     match (before, monitor.current()) {
-        (None, Some(redial)) => tracing::warn!(target: LOG_TARGET, "{redial}"),
-        (Some(_), None) => tracing::info!(target: LOG_TARGET, "the mass redial is over"),
+        (None, Some(redial)) => tracing::warn!("{redial}"),
+        (Some(_), None) => tracing::info!("the mass redial is over"),
         _ => {}
     }
 }

@@ -47,8 +47,6 @@ use super::setup_pacing::SessionStartParams;
 use super::trace_events::{SessionEvent, TraceBuffer};
 use super::{Output, ShardContext, TimerKey, TunnelInput, sites};
 
-const LOG_TARGET: &str = "holdfast::actors::session";
-
 /// While this node has no lease (the cluster leader's time-limited permission to send), a session's timers
 /// are postponed by this much.
 const NO_LEASE_RETRY: Duration = Duration::from_millis(100);
@@ -369,13 +367,13 @@ impl SessionEngine {
     /// Enters the session's log span. That costs as much as handling a frame, so it is done only where something is
     /// logged.
     fn span(&self) -> tracing::span::EnteredSpan {
-        tracing::info_span!(target: LOG_TARGET, "session", tunnel = %self.tunnel, id = %self.id).entered()
+        tracing::info_span!("session", tunnel = %self.tunnel, id = %self.id).entered()
     }
 
     fn on_panic(&mut self) {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::SessionActorRestarts);
-        tracing::error!(target: LOG_TARGET, "session actor restarted from the session table after a panic");
+        tracing::error!("session actor restarted from the session table after a panic");
         self.given_up |= self.panics.panicked(self.shard.now().monotonic);
         match self.given_up {
             true => self.ask_for_row(),
@@ -413,7 +411,6 @@ impl SessionEngine {
                 self.shard.shared.metrics.count(Counter::Ipv6TooNarrow);
                 throttled!(
                     of self.shard.shared.lac(self.tunnel) => warn,
-                    target: LOG_TARGET,
                     "no IPv6: the session's MTU is {mtu} bytes, and IPv6 requires at least {}",
                     holdfast_lns::ipv6::MIN_MTU
                 );
@@ -493,7 +490,7 @@ impl SessionEngine {
             _ => {}
         }
         let reason = reason::of_link(cause);
-        tracing::debug!(target: LOG_TARGET, "PPP ended: {}", disconnect_reasons::cause(reason.why(), &reason.detail));
+        tracing::debug!("PPP ended: {}", disconnect_reasons::cause(reason.why(), &reason.detail));
     }
 
     fn ids(&self) -> SessionIds {

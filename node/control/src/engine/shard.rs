@@ -26,8 +26,6 @@ use super::{
     early_control, overload, owner_relay, pseudowires, ride_through, session, sites, tunnel,
 };
 
-const LOG_TARGET: &str = "holdfast::actors::shard";
-
 /// Dispatches the inputs of one shard.
 #[derive(Debug)]
 pub struct ShardEngine {
@@ -384,7 +382,7 @@ impl ShardEngine {
                 // ID. Or the proposed generation (fencing token) is outdated.
                 Some(refusal) => {
                     self.context.shared.metrics.count(Counter::TunnelsNotRestored);
-                    tracing::debug!(target: LOG_TARGET, %tunnel, %refusal, "the session table rejected the new tunnel");
+                    tracing::debug!(%tunnel, %refusal, "the session table rejected the new tunnel");
                 }
             },
         }

@@ -33,8 +33,6 @@ use both_ends_dial::{is_surplus, open_session, yields_to_peer};
 pub use ppp_settings::grant;
 pub(crate) use ppp_settings::link_config;
 
-const LOG_TARGET: &str = "holdfast::actors::sites";
-
 /// How often the sites are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -241,7 +239,7 @@ pub(super) fn place_call(core: &mut Tunnel, now: Now, site: &SiteConfig) {
 /// Logs that a site-to-site tunnel is up. The call history records why it ends.
 pub(crate) fn log_up(shared: &ControlPlaneState, tunnel: TunnelId, name: &str) {
     if let Some(tunnel) = shared.directory.tunnel(tunnel) {
-        tracing::info!(target: LOG_TARGET, site = name, endpoint = %tunnel.peer, "site-to-site tunnel is up");
+        tracing::info!(site = name, endpoint = %tunnel.peer, "site-to-site tunnel is up");
     }
 }
 

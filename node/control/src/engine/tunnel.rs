@@ -49,8 +49,6 @@ use super::{
     session, sites,
 };
 
-const LOG_TARGET: &str = "holdfast::actors::tunnel";
-
 /// How many commands and control messages may wait until the tunnel is restored. Further ones are dropped.
 const PENDING_COMMANDS_MAX: usize = 16;
 
@@ -364,7 +362,7 @@ impl TunnelEngine {
     /// Enters the tunnel's log span. That costs as much as handling a message, so it is done only where something is
     /// logged.
     fn span(&self) -> tracing::span::EnteredSpan {
-        tracing::info_span!(target: LOG_TARGET, "tunnel", id = %self.id, peer = %self.peer).entered()
+        tracing::info_span!("tunnel", id = %self.id, peer = %self.peer).entered()
     }
 
     fn on_datagram(&mut self, from: Option<SocketAddr>, datagram: &[u8]) {
@@ -392,7 +390,7 @@ impl TunnelEngine {
     fn on_panic(&mut self) {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::TunnelActorRestarts);
-        tracing::error!(target: LOG_TARGET, "tunnel actor restarted from the session table after a panic");
+        tracing::error!("tunnel actor restarted from the session table after a panic");
         self.give_up |= self.panics.panicked(self.shard.now().monotonic);
         self.shard.emit(Output::Restart);
     }
@@ -445,11 +443,7 @@ impl TunnelEngine {
             Command::Rebirth(refusal) => {
                 let _span = self.span();
                 self.shard.shared.metrics.count(Counter::TunnelRebirths);
-                tracing::warn!(
-                    target: LOG_TARGET,
-                    refusal,
-                    "tunnel actor restarted because the session table rejected a change"
-                );
+                tracing::warn!(refusal, "tunnel actor restarted because the session table rejected a change");
                 self.core = None;
                 self.shard.emit(Output::Restart);
             }

@@ -20,8 +20,6 @@ use crate::process::crash_signal::CrashSignal;
 use crate::tasks::Task;
 use crate::{ThreadProgressRegistry, TunInterfaceHandle};
 
-const LOG_TARGET: &str = "holdfast::anycast::heartbeat";
-
 /// Handle of the heartbeat threads. Dropping it sends a shutdown message and stops them.
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
@@ -118,7 +116,6 @@ impl HeartbeatSender {
         if let Some((thread, silent)) = self.progress.fatal(now) {
             if !self.late {
                 tracing::error!(
-                    target: LOG_TARGET,
                     thread,
                     silent_ms = silent.as_millis() as u64,
                     "hangs; no beat for the parent process (heartbeats stop until this thread runs again)"
@@ -147,12 +144,11 @@ impl HeartbeatSender {
                 self.down = false;
                 self.restored.fetch_add(1, Ordering::Release);
                 tracing::warn!(
-                    target: LOG_TARGET,
                     "the TUN link was set down while the daemon was stalled; the link is up again"
                 );
             }
             Err(error) => {
-                tracing::error!(target: LOG_TARGET, "cannot set the TUN link up again after the daemon was stalled: {error}")
+                tracing::error!("cannot set the TUN link up again after the daemon was stalled: {error}")
             }
         }
     }

@@ -21,8 +21,6 @@ use super::parent_process::ParentConnection;
 use crate::tasks::Task;
 use crate::{ThreadProgressRegistry, TunInterfaceHandle, clock};
 
-const LOG_TARGET: &str = "holdfast::anycast::presence";
-
 /// Interval for retrying failed route updates and checking for a restored link.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long [`AnycastService::withdraw`] waits for the kernel.
@@ -127,7 +125,7 @@ impl AnycastService {
                 AnnouncementLevel::LastResort => "last resort",
                 AnnouncementLevel::Ready => "ready",
             };
-            tracing::info!(target: LOG_TARGET, standing = name, "route announcement state changed");
+            tracing::info!(standing = name, "route announcement state changed");
             desired.announcement.standing = level;
             desired.revision += 1;
             self.shared.changed.notify_all();
@@ -196,7 +194,6 @@ impl AnycastService {
         drop(desired);
         if timeout.timed_out() {
             tracing::warn!(
-                target: LOG_TARGET,
                 "timed out withdrawing routes; the remaining routes are withdrawn when the process exits"
             );
         }
@@ -245,7 +242,7 @@ fn serve(shared: &SharedDesiredState, mut announcer: impl Announcer, restored: &
                 shared.changed.notify_all();
             }
             // Log only the first failure: while the link is down, this fails ten times per second.
-            Err(error) if !failing => tracing::warn!(target: LOG_TARGET, "{error}; retrying"),
+            Err(error) if !failing => tracing::warn!("{error}; retrying"),
             Err(_) => {}
         }
         failing = outcome.is_err();

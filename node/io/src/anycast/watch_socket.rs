@@ -19,8 +19,6 @@ use super::watchdog::HeartbeatMessage;
 use crate::process::crash_signal::CrashSignal;
 use crate::process::unix_socket::{self, SocketSearchResult, is_trusted_user, peer};
 
-const LOG_TARGET: &str = "holdfast::anycast::line";
-
 /// Number of heartbeats (one second) between searches for a watch process that could not bind its default
 /// socket name.
 const HEARTBEATS_PER_SEARCH: u32 = 10;
@@ -161,7 +159,6 @@ impl WatchProcessConnection {
             (None, Some(uid)) if !self.refused => {
                 self.refused = true;
                 tracing::warn!(
-                    target: LOG_TARGET,
                     uid,
                     "ignoring a process of another user that listens on the watch socket; if it is \
                      \"holdfast anycast watch\", run it as the daemon's user"

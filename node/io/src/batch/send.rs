@@ -41,8 +41,6 @@ pub(crate) use bursts::Destination;
 
 mod bursts;
 
-const LOG_TARGET: &str = "holdfast::io::batch::send";
-
 /// Size of a send slot, the buffer for one datagram: headroom plus the largest packet.
 const SEND_SLOT: usize = HEADROOM + MAX_DATAGRAM;
 /// Buffer space for one read from the TUN device: the virtio-net header and the largest packet.
@@ -134,7 +132,6 @@ impl SendBatch {
         if lacking > 0 {
             NO_GSO_WARNING.call_once(|| {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     "the kernel does not support UDP segmentation offload (added in Linux 4.18): downstream \
                      packets are sent one at a time, which uses several times as much CPU"
                 );
@@ -291,7 +288,7 @@ impl SendBatch {
                 at += result as usize;
             } else {
                 let error = io::Error::last_os_error();
-                tracing::trace!(target: LOG_TARGET, to = %bursts[0].destination.to, %error, "cannot send a UDP datagram");
+                tracing::trace!(to = %bursts[0].destination.to, %error, "cannot send a UDP datagram");
                 self.handle_send_error(at, &error, &sockets[socket], &mut flushed);
                 at += 1;
             }
@@ -361,7 +358,6 @@ impl SendBatch {
                 (state.segments, state.held_back) = (1, GSO_RETRY_AFTER_DATAGRAMS);
                 throttled!(
                     warn,
-                    target: LOG_TARGET,
                     socket = %socket.address,
                     to = %burst.destination.to,
                     %error,

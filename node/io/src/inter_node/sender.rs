@@ -16,8 +16,6 @@ use super::wire::Batch;
 use super::{Destination, InterNodeError, InterNodeTransport, STREAM_PACKETS_PER_SECOND, SenderThreadId};
 use crate::event_limiter::PerSecondLimiter;
 
-const LOG_TARGET: &str = "holdfast::io::passage::sender";
-
 /// The time between two probes, which test whether UDP datagrams reach a member. They are sent only while
 /// there are packets for that member.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
@@ -179,7 +177,6 @@ impl Outbox {
             self.socket = None;
             throttled!(
                 warn,
-                target: LOG_TARGET,
                 node = self.node.get(),
                 address = %destination.address,
                 "UDP datagrams with subscriber packets do not reach this member, so each packet thread passes at \
@@ -194,7 +191,6 @@ impl Outbox {
             (self.socket, self.transport) = (None, Transport::Stream);
             throttled!(
                 warn,
-                target: LOG_TARGET,
                 node = self.node.get(),
                 "cannot send UDP datagrams to this member, so subscriber packets use the TLS connection: {error}"
             );

@@ -20,8 +20,6 @@ use crate::MAX_DATAGRAM;
 use crate::batch::BATCH;
 use crate::xdp::RingPacket;
 
-const LOG_TARGET: &str = "holdfast::io::shard::from_core";
-
 /// Maximum reads from the TUN device per loop iteration. A GSO packet is one read.
 pub(super) const READS_PER_ROUND: usize = 2 * BATCH;
 /// Reading stops for the iteration after this many bytes. This is about 200 us of work, and less than a
@@ -53,7 +51,7 @@ impl Worker {
                 Err(Errno::EAGAIN) => return,
                 Err(Errno::EINVAL) => self.shard.counters.count_drop(DropReason::MalformedIp),
                 Err(error) => {
-                    tracing::trace!(target: LOG_TARGET, %error, "cannot read from the TUN device");
+                    tracing::trace!(%error, "cannot read from the TUN device");
                     return;
                 }
             }

@@ -19,8 +19,6 @@ use crate::batch::{ReceiveBatch, Segments};
 use crate::inbound::{InboundMessage, is_terminate_request};
 use crate::tun::{MIN_RING_WRITES, WriteCounts};
 
-const LOG_TARGET: &str = "holdfast::io::shard::ingress";
-
 /// Maximum PPP frames of unknown sessions that a shard sends to the control plane per second. The excess is
 /// dropped and counted as `unknown_session`.
 const EARLY_FRAMES_PER_SECOND: u32 = 500;
@@ -39,7 +37,7 @@ impl Worker {
         let count = match receive.receive(&self.shard.sockets[socket]) {
             Ok(count) => count,
             Err(error) => {
-                tracing::trace!(target: LOG_TARGET, %error, "cannot receive from the UDP socket");
+                tracing::trace!(%error, "cannot receive from the UDP socket");
                 return 0;
             }
         };
@@ -148,7 +146,6 @@ impl Worker {
             self.ring = None;
             self.shard.counters.count_fallbacks(1);
             tracing::info!(
-                target: LOG_TARGET,
                 shard = self.shard.settings.shard,
                 "the kernel does not support io_uring writes to the TUN device (added in Linux 6.4): \
                  upstream packets of different flows need one system call each"
@@ -292,7 +289,6 @@ impl Worker {
         if self.clear_text.take(self.now, 1) {
             throttled!(
                 of Some(from.ip()) => warn,
-                target: LOG_TARGET,
                 %from,
                 "dropped an L2TP datagram that did not arrive through IPsec as the configuration demands; \
                  check the LAC's IPsec settings, and compare strongSwan's with \"holdfast ipsec swanctl-config\""

@@ -25,8 +25,6 @@ use crate::process::stall::StallDetector;
 use crate::tun::TunQueue;
 use crate::xdp::RING_PACKETS;
 
-const LOG_TARGET: &str = "holdfast::io::shard::backlog";
-
 /// Maximum number of messages to discard from one socket, or packets from one TUN queue.
 ///
 /// This exceeds the capacity of a socket: the kernel doubles the requested buffer size, but charges more than
@@ -91,7 +89,6 @@ impl Worker {
         self.shard.counters.count_stall();
         throttled!(
             warn,
-            target: LOG_TARGET,
             shard = self.shard.settings.shard,
             stalled_ms = stalled.as_millis() as u64,
             datagrams,

@@ -13,8 +13,6 @@ use holdfast_cluster::limits::THREAD_STALL_MS;
 use holdfast_cluster::liveness::Health;
 use parking_lot::Mutex;
 
-const LOG_TARGET: &str = "holdfast::io::pulse";
-
 /// Maximum number of monitored threads. This covers both threads of all shards, and the other threads.
 const MAX_MONITORED_THREADS: usize = 2 * crate::tun::QUEUES_MAX + 64;
 /// The daemon needs a restart if a thread makes no progress for this long. The limit is high because a disk
@@ -184,11 +182,7 @@ impl ThreadProgressRegistry {
         if all.len() < MAX_MONITORED_THREADS {
             all.push(watched.clone());
         } else {
-            tracing::warn!(
-                target: LOG_TARGET,
-                thread = name,
-                "too many threads: this thread is not monitored for hangs"
-            );
+            tracing::warn!(thread = name, "too many threads: this thread is not monitored for hangs");
         }
         ProgressReporter(watched)
     }

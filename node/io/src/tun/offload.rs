@@ -4,8 +4,6 @@ use std::io;
 
 use libc::{TUN_F_CSUM, TUN_F_TSO_ECN, TUN_F_TSO4, TUN_F_TSO6, TUN_F_USO4, TUN_F_USO6, c_uint};
 
-const LOG_TARGET: &str = "holdfast::io::tun::offload";
-
 /// Checksum offload and TCP segmentation offload (Linux 2.6.27).
 const TCP: c_uint = TUN_F_CSUM | TUN_F_TSO4 | TUN_F_TSO6 | TUN_F_TSO_ECN;
 /// UDP segmentation offload (Linux 6.2).
@@ -36,7 +34,6 @@ pub(super) fn negotiate(
     }
     if !header {
         tracing::warn!(
-            target: LOG_TARGET,
             "the kernel's TUN driver does not support the virtio header: each packet to or from the core \
              needs its own system call, which more than halves TCP throughput"
         );
@@ -49,14 +46,12 @@ pub(super) fn negotiate(
     (offload.udp, offload.lacks) = (false, 1);
     match set(TCP) {
         Ok(()) => tracing::info!(
-            target: LOG_TARGET,
             "the kernel's TUN driver does not support UDP segmentation offload (added in Linux 6.2): \
              downstream UDP bursts need one system call per packet; TCP is not affected"
         ),
         Err(error) => {
             (offload.tcp, offload.lacks) = (false, 2);
             tracing::warn!(
-                target: LOG_TARGET,
                 %error,
                 "the kernel's TUN driver does not support segmentation offload: each downstream packet \
                  needs its own system call, which more than halves downstream TCP throughput"

@@ -16,8 +16,6 @@ use libc::iovec;
 
 use super::TunQueue;
 
-const LOG_TARGET: &str = "holdfast::io::tun::ring";
-
 /// Maximum writes per system call.
 const MAX_WRITES: usize = 64;
 /// Minimum number of writes for which io_uring pays off. Its fixed overhead equals two system calls.
@@ -77,7 +75,6 @@ impl UringWriter {
             .inspect_err(|error| {
                 UNAVAILABLE_LOGGED.call_once(|| {
                     tracing::info!(
-                        target: LOG_TARGET,
                         %error,
                         "io_uring is not available (not supported by the kernel, or blocked by \
                          kernel.io_uring_disabled or the container): upstream packets of different flows \

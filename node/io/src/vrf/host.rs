@@ -18,8 +18,6 @@ use crate::netlink::{Link, Netlink, VrfIcmpFilter};
 use crate::xdp::driver_features::may_hide_tags;
 use crate::{Dataplane, tun};
 
-const LOG_TARGET: &str = "holdfast::vrf";
-
 /// The state of each configured VRF on this host.
 pub type HostVrfs = BTreeMap<VrfId, HostVrf>;
 
@@ -191,8 +189,10 @@ impl VrfHost {
     fn ensure_icmp_filter(&mut self) -> bool {
         let result = self.icmp_filter.ensure();
         if let (Err(error), false) = (&result, self.has_icmp_filter_failed) {
-            tracing::warn!(target: LOG_TARGET, "cannot filter the ICMP errors from VRFs with nftables: {error}; this \
-                host drops all IPv4 ICMP to its addresses in VRFs, including pings; use a kernel with CONFIG_NF_TABLES_INET");
+            tracing::warn!(
+                "cannot filter the ICMP errors from VRFs with nftables: {error}; this \
+                host drops all IPv4 ICMP to its addresses in VRFs, including pings; use a kernel with CONFIG_NF_TABLES_INET"
+            );
         }
         self.has_icmp_filter_failed = result.is_err();
         result.is_ok()

@@ -18,8 +18,6 @@ use crate::anycast::{AnycastService, NetworksToAnnounce};
 use crate::clock;
 use crate::netlink::{Netlink, ROUTE_PROTOCOL, Route};
 
-const LOG_TARGET: &str = "holdfast::io::kernel_routes";
-
 /// The metric in a VRF's table. A connected IPv4 network has 0, and BIRD's routes have 32.
 const METRIC: u32 = 1;
 /// The time after which a failed request is repeated.
@@ -75,7 +73,7 @@ impl VrfRoutes {
         if self.netlink.is_none()
             && let Err(error) = self.adopt(host)
         {
-            return throttled!(warn, target: LOG_TARGET, "cannot read the routes of the VRFs: {error}; retrying");
+            return throttled!(warn, "cannot read the routes of the VRFs: {error}; retrying");
         }
         let level = anycast.map(AnycastService::level).unwrap_or_default();
         self.has_announced |= level != AnnouncementLevel::Withdrawn;
@@ -88,7 +86,7 @@ impl VrfRoutes {
             for net in routes.desired.take_due() {
                 if let Err(error) = routes.write(netlink, *vrf, net) {
                     routes.failed.insert(net);
-                    throttled!(warn, target: LOG_TARGET, %vrf, %net, "cannot update a route of a VRF: {error}; retrying");
+                    throttled!(warn, %vrf, %net, "cannot update a route of a VRF: {error}; retrying");
                 }
             }
         }

@@ -16,8 +16,6 @@ use parking_lot::Mutex;
 
 use super::bpf_link::fd_number;
 
-const LOG_TARGET: &str = "holdfast::io::fast::disposal";
-
 /// Commands from linux/bpf.h that libc lacks.
 const MAP_DELETE_ELEM: u32 = 3;
 const MAP_GET_NEXT_KEY: u32 = 4;
@@ -43,7 +41,6 @@ pub fn dispose_of(mut maps: Vec<Arc<File>>) {
     if maps.len() > PENDING_MAPS_MAX {
         let maps = maps.drain(PENDING_MAPS_MAX..).count();
         tracing::warn!(
-            target: LOG_TARGET,
             maps,
             "repeated restarts have left too many old BPF maps; the kernel frees some at once, which can delay packets"
         );
@@ -52,7 +49,7 @@ pub fn dispose_of(mut maps: Vec<Arc<File>>) {
     let work = move || {
         for map in maps {
             if let Err(error) = empty(&map) {
-                tracing::debug!(target: LOG_TARGET, %error, "cannot empty a BPF map of the previous process");
+                tracing::debug!(%error, "cannot empty a BPF map of the previous process");
             }
             PENDING.lock().retain(|other| !Arc::ptr_eq(other, &map));
         }

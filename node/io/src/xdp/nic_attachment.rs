@@ -17,8 +17,6 @@ use super::program::{
     FastPathError, PROBE, PROGRAM, XdpProgram, format_error_chain, load_error, wait_for_packets,
 };
 
-const LOG_TARGET: &str = "holdfast::io::fast::ports";
-
 /// The longest kernel tick, which bounds how long the XDP program caches a route (`TICK_NS` of
 /// `node/bpf/maps.h`).
 const TICK: Duration = Duration::from_millis(10);
@@ -109,7 +107,6 @@ impl NicAttachments {
         for hook in self.bpf_links().cloned().collect::<Vec<_>>() {
             if let Err(error) = hook.switch_to(self.descriptor()) {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     nic = hook.nic,
                     %error,
                     "fast path: cannot replace the XDP program on an interface; detaching the old one"

@@ -23,8 +23,6 @@ use super::trunks::{self, TrunkBpfMaps, UsableTrunk};
 use super::{ConfiguredAddresses, FastPathConfig, FastPathStatus, arp_probe, bypass_checks, driver_features};
 use crate::netlink::{Bond, Link};
 
-const LOG_TARGET: &str = "holdfast::io::fast::follow";
-
 /// The time between two polls.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The poll interval while a NIC is closed or a next hop is unresolved, for at most [`FAST_POLLS_MAX`] polls.
@@ -333,11 +331,7 @@ impl NicMonitor {
     fn attach(&mut self, link: &Link, links: &[Link]) {
         let resets = self.attach_resets_link(link, links);
         if resets {
-            tracing::info!(
-                target: LOG_TARGET,
-                "fast path: attaching the XDP program to {}, which resets its link",
-                link.name
-            );
+            tracing::info!("fast path: attaching the XDP program to {}, which resets its link", link.name);
         }
         let attached = self.ports.attach(link.index);
         // A bond that fails on one member undoes the change on the others, which resets them too.
@@ -468,7 +462,7 @@ impl NicMonitor {
         result.unwrap_or_else(|error| {
             let why = format!("cannot send ARP probes: {error}");
             if error.kind() == io::ErrorKind::PermissionDenied {
-                tracing::info!(target: LOG_TARGET, "fast path: {why}");
+                tracing::info!("fast path: {why}");
                 self.probe_error = Some(why.clone());
             }
             ProbeResult::Refused(why)

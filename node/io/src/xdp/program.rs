@@ -33,8 +33,6 @@ use crate::shared_memory::SharedMapping;
 
 mod map_reader;
 
-const LOG_TARGET: &str = "holdfast::io::fast";
-
 /// The BPF object file, compiled by `node/bpf/build.sh`.
 pub(super) static OBJECT: &[u8] = include_bytes_aligned!("../../../bpf/fast.bpf.o");
 pub(super) const PROGRAM: &str = "fast";
@@ -451,7 +449,7 @@ fn attach_tracepoints(programs: &mut Ebpf) -> bool {
     });
     let log = |error: ProgramError| {
         let why = format_error_chain(error);
-        tracing::info!(target: LOG_TARGET, "fast path: cannot count the frames that a NIC does not transmit: {why}");
+        tracing::info!("fast path: cannot count the frames that a NIC does not transmit: {why}");
     };
     attached.map_err(log).is_ok()
 }

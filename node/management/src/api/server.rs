@@ -32,8 +32,6 @@ use super::{
     SeriesReport, TimelineQuery, TimelineReport, audit,
 };
 
-const LOG_TARGET: &str = "holdfast::api::server";
-
 /// Maximum number of concurrent connections. Further connections get an error and are closed.
 pub const MAX_CONNECTIONS: usize = 32;
 /// Maximum length of a request line, in bytes.
@@ -235,7 +233,7 @@ pub async fn serve<B: ApiBackend>(
             Ok((stream, _)) => stream,
             Err(error) => {
                 // The process is probably out of file descriptors. Retry later; clients wait in the backlog.
-                tracing::warn!(target: LOG_TARGET, %error, "cannot accept a connection on the control socket");
+                tracing::warn!(%error, "cannot accept a connection on the control socket");
                 tokio::time::sleep(Duration::from_millis(200)).await;
                 continue;
             }
@@ -250,7 +248,7 @@ pub async fn serve<B: ApiBackend>(
         tokio::spawn(async move {
             // Clients often disconnect early, for example with `| head`.
             if let Err(error) = handle_connection(stream, &*backend).await {
-                tracing::debug!(target: LOG_TARGET, %error, "a connection on the control socket ended early");
+                tracing::debug!(%error, "a connection on the control socket ended early");
             }
             drop(permit);
             metrics

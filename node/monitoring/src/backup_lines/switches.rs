@@ -11,8 +11,6 @@ use holdfast_telemetry::names;
 
 use crate::timeline::Timeline;
 
-const LOG_TARGET: &str = "holdfast::backup_lines";
-
 /// If more customers switch in one second for the same cause, one event counts them all.
 const SINGLE_EVENTS_MAX: usize = 10;
 
@@ -54,7 +52,7 @@ pub(super) fn record(node: &RuntimeHandles, timeline: &Timeline, switches: Vec<S
     for (cause, switches) in by_cause {
         if switches.len() > SINGLE_EVENTS_MAX {
             let event = cause.event(switches.len());
-            tracing::info!(target: LOG_TARGET, "{}", event.text);
+            tracing::info!("{}", event.text);
             timeline.record(event);
             continue;
         }
@@ -66,7 +64,7 @@ pub(super) fn record(node: &RuntimeHandles, timeline: &Timeline, switches: Vec<S
                 user: names::text(user),
                 ..cause.event(1)
             };
-            tracing::info!(target: LOG_TARGET, user = %EscapedText(user), "{} ({})", event.text, event.subject);
+            tracing::info!(user = %EscapedText(user), "{} ({})", event.text, event.subject);
             timeline.record(event);
         }
     }

@@ -22,8 +22,6 @@ use super::CallRecord;
 pub(crate) use retention::PRUNE_INTERVAL;
 pub(super) use retention::Retention;
 
-const LOG_TARGET: &str = "holdfast::history::keeper";
-
 /// The first bytes of every file. The digit is the format version.
 pub(super) const FILE_MAGIC: &[u8; 8] = b"HFHIST 1";
 pub(super) const RECORD_HEADER_BYTES: usize = 6;
@@ -182,7 +180,6 @@ pub(super) fn intact_frames(text: &[u8], mut next: usize) -> impl Iterator<Item 
 pub(super) fn warn_of_damage(dir: &Path, number: u64, offset: u64) {
     throttled!(
         warn,
-        target: LOG_TARGET,
         file = %path(dir, number).display(),
         offset,
         "a file of the call history is damaged, so some calls are missing; its intact records are kept. \

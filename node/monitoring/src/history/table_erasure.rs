@@ -25,8 +25,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-const LOG_TARGET: &str = "holdfast::history::compaction";
-
 /// The file in the data directory that holds the time of the next round, in seconds since 1970.
 const FILE: &str = "compaction-due";
 /// The time between two rounds.
@@ -152,7 +150,7 @@ impl CompactionScheduler {
         if phase == CompactionPhase::Done {
             state.round = None;
             schedule(&self.file, state.due);
-            tracing::info!(target: LOG_TARGET, "ended sessions were erased from the session table's files");
+            tracing::info!("ended sessions were erased from the session table's files");
         } else if let Some(round) = &mut state.round {
             round.phase = phase;
         }
@@ -206,7 +204,7 @@ impl CompactionRound {
 /// or later than planned.
 fn schedule(file: &Path, due: Duration) {
     if let Err(error) = write_due(file, due) {
-        throttled!(warn, target: LOG_TARGET, "cannot write {}: {error}", file.display());
+        throttled!(warn, "cannot write {}: {error}", file.display());
     }
 }
 

@@ -34,8 +34,6 @@ use super::{CallRecord, disk, offline_log, refusal_deduplication, table_backup_s
 use crate::quality::LineQualityHandle;
 use crate::timeline::Timeline;
 
-const LOG_TARGET: &str = "holdfast::history::keeper";
-
 const TASK: Task = Task::optional("history");
 
 /// The maximum number of events per write.
@@ -322,7 +320,6 @@ impl HistoryWriter {
             self.common.metrics.add(Counter::HistoryDropped, records.len() as u64);
             throttled!(
                 warn,
-                target: LOG_TARGET,
                 "cannot write the call history to {}: {error}; some calls will be missing from \"holdfast \
                  why\"",
                 self.dir.display()
@@ -354,7 +351,7 @@ impl HistoryWriter {
                 data_dir.display()
             ),
         };
-        tracing::error!(target: LOG_TARGET, "{text}");
+        tracing::error!("{text}");
         Err(text)
     }
 
@@ -426,12 +423,7 @@ fn prune(dir: &Path, disk: &mut Option<HistoryFiles>, limits: Retention) {
         }),
     };
     if let Err(error) = pruned {
-        throttled!(
-            warn,
-            target: LOG_TARGET,
-            "cannot delete expired calls from {}: {error}",
-            dir.display()
-        );
+        throttled!(warn, "cannot delete expired calls from {}: {error}", dir.display());
     }
 }
 

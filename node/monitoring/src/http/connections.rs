@@ -14,8 +14,6 @@ use tokio::time::{sleep, timeout};
 
 use super::{ConnectionSlot, ConnectionSlots, ReloadingCertificate};
 
-const LOG_TARGET: &str = "holdfast::http::connections";
-
 /// Connections that may wait in the kernel to be accepted; the default of `net.core.somaxconn`, which caps it.
 const BACKLOG: u32 = 4096;
 /// The time limit for the TLS handshake, and for waiting for a request's headers.
@@ -75,7 +73,7 @@ async fn accept_all<F: Future<Output = ()> + Send>(
             Err(error) => {
                 // The process is most likely out of file descriptors. Some will be freed, and clients wait in
                 // the backlog until then.
-                tracing::warn!(target: LOG_TARGET, %error, "cannot accept an HTTP connection");
+                tracing::warn!(%error, "cannot accept an HTTP connection");
                 sleep(Duration::from_millis(200)).await;
                 continue;
             }
@@ -108,8 +106,7 @@ async fn handshake_if_tls(
         return Some(Box::new(stream));
     };
     let handshake = timeout(CLIENT_TIMEOUT, certificate.acceptor().accept(stream)).await.ok()?;
-    let stream = handshake.inspect_err(
-        |error| tracing::debug!(target: LOG_TARGET, %error, "the TLS handshake with an HTTP client failed"),
-    );
+    let stream = handshake
+        .inspect_err(|error| tracing::debug!(%error, "the TLS handshake with an HTTP client failed"));
     Some(Box::new(stream.ok()?))
 }

@@ -12,8 +12,6 @@ use rustls::crypto::aws_lc_rs;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
-const LOG_TARGET: &str = "holdfast::http::tls";
-
 /// The files are read again for a new connection if they were last read this long ago.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -50,7 +48,6 @@ impl ReloadingCertificate {
             match acceptor(&self.files) {
                 Ok(acceptor) => read.1 = acceptor,
                 Err(error) => tracing::warn!(
-                    target: LOG_TARGET,
                     "cannot reload the {} certificate, so the previous one stays in use: {error}",
                     self.section
                 ),

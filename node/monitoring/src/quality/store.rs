@@ -24,8 +24,6 @@ use super::memory::{BinBuffer, BinsOfPeriod};
 use super::query::{BinWindow, SeriesKeyRange};
 use super::{BinWidth, MeasurementBin, SeriesKey, TimeSeries};
 
-const LOG_TARGET: &str = "holdfast::quality::store";
-
 /// The subdirectory of the data directory that holds the files.
 pub(crate) const QUALITY_DIR: &str = "quality";
 /// The suffix of a file that no other member has a copy of.
@@ -326,7 +324,6 @@ impl MeasurementStore {
         self.metrics.count(Counter::QualityDamaged);
         throttled!(
             warn,
-            target: LOG_TARGET,
             "cannot read {name} in {}: {error}; some graphs of lines may have a gap",
             self.dir.display()
         );

@@ -20,8 +20,6 @@ use super::replication::{FileReceiver, FileSender};
 use super::{BinWidth, LineQualityHandle, SeriesKey};
 use disk_reserve::free_space_for;
 
-const LOG_TARGET: &str = "holdfast::quality::writer";
-
 /// How often the retention, the quota and the free space are checked.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 /// An hour is merged this long after its end, when the last copies have arrived. Members merge at different times.
@@ -87,7 +85,7 @@ impl MeasurementWriter<'_> {
             let text = format!(
                 "cannot store the measurements of lines in {dir}: {error}; their graphs will have a gap"
             );
-            throttled!(warn, target: LOG_TARGET, "{text}");
+            throttled!(warn, "{text}");
             self.quality.store.set_warning(Some(text));
         }
     }

@@ -15,8 +15,6 @@ use super::entry::Hour;
 use super::files::Files;
 use super::restarts::ProcessRecord;
 
-const LOG_TARGET: &str = "holdfast::timeline";
-
 /// How often samples and expiry reach the disk.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often the table version and the limits are checked. It is also the shortest time between writes, because
@@ -119,7 +117,7 @@ impl<'a> Writer<'a> {
         timeline.has_disk_error.store(outcome.is_err(), Relaxed);
         if let Err(error) = outcome {
             metrics.count(Counter::TimelineDiskErrors);
-            throttled!(warn, target: LOG_TARGET, directory = %self.files.dir.display(), %error, "cannot read or write the timeline, so a restart may lose events; check the disk");
+            throttled!(warn, directory = %self.files.dir.display(), %error, "cannot read or write the timeline, so a restart may lose events; check the disk");
         }
         let mut store = timeline.store();
         metrics.set_limit(Limit::Timeline, timeline.common.config.load().history.timeline_megabytes);

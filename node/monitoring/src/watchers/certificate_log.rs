@@ -7,8 +7,6 @@ use arc_swap::ArcSwap;
 use holdfast_config::Config;
 use holdfast_runtime::peers::credentials;
 
-const LOG_TARGET: &str = "holdfast::watchers::certificate";
-
 /// The time between two checks.
 const INTERVAL: Duration = Duration::from_secs(86_400);
 
@@ -20,7 +18,7 @@ pub(crate) async fn run(config: Arc<ArcSwap<Config>>) {
         let config = config.load();
         let Some(cluster) = &config.cluster else { return };
         if let Some(text) = credentials::expiry_warning(cluster, config.node.id) {
-            tracing::warn!(target: LOG_TARGET, "{text}");
+            tracing::warn!("{text}");
         }
     }
 }

@@ -14,8 +14,6 @@ use holdfast_telemetry::metrics::{Limit, Metrics};
 use nix::sys::statvfs::statvfs;
 use tokio::time::{MissedTickBehavior, interval};
 
-const LOG_TARGET: &str = "holdfast::watchers::disk_space";
-
 /// Less free space than this causes a warning. It is enough for 16 segments of the Raft log.
 pub(crate) const FREE_SPACE_MIN_MIB: u64 = 256;
 
@@ -68,13 +66,11 @@ impl DiskSpace {
         match (was_low, self.warning()) {
             (false, Some(warning)) => {
                 metrics.hit(Limit::FreeSpace);
-                tracing::warn!(target: LOG_TARGET, "{warning}");
+                tracing::warn!("{warning}");
             }
-            (true, None) => tracing::info!(
-                target: LOG_TARGET,
-                free_mib,
-                "the volume of the data directory has enough free space again"
-            ),
+            (true, None) => {
+                tracing::info!(free_mib, "the volume of the data directory has enough free space again")
+            }
             (true, Some(_)) | (false, None) => {}
         }
     }

@@ -17,8 +17,6 @@ use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 use tokio::time::{Instant, sleep};
 
-const LOG_TARGET: &str = "holdfast::watchers::fitness";
-
 const INTERVAL: Duration = Duration::from_millis(250);
 /// How often unchanged configuration digests are resent, for members that have connected in the meantime.
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(2);
@@ -113,14 +111,14 @@ fn gather_inputs(
 
 fn log_changes(shared: &NodeHandles, before: &FitnessReport, now: &FitnessReport) {
     for missing in now.lacks.difference(&before.lacks) {
-        tracing::error!(target: LOG_TARGET, "{}", missing.text("this node"));
+        tracing::error!("{}", missing.text("this node"));
     }
     for missing in before.lacks.difference(&now.lacks) {
         let Condition { code, subject, .. } = missing.condition("this node");
-        tracing::info!(target: LOG_TARGET, code, subject, "a problem of this node has ended");
+        tracing::info!(code, subject, "a problem of this node has ended");
     }
     if now.is_unfit && !before.is_unfit {
         shared.metrics.count(Counter::Unfit);
-        tracing::warn!(target: LOG_TARGET, "this node gives up its tunnel groups, because another member can serve them better");
+        tracing::warn!("this node gives up its tunnel groups, because another member can serve them better");
     }
 }

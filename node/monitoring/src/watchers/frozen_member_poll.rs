@@ -11,8 +11,6 @@ use holdfast_runtime::members::frozen::{
 
 use super::readiness::{NotAnnouncedReason, ReadinessInputs, ReadinessSources};
 
-const LOG_TARGET: &str = "holdfast::watchers::frozen";
-
 /// Returns the status text of a frozen node.
 pub fn text(failure: &TableFailure) -> String {
     format!(
@@ -42,7 +40,6 @@ pub async fn run_until_exit(sources: ReadinessSources) -> Option<String> {
         tokio::time::sleep(FREEZE_REPORT_INTERVAL).await;
     };
     tracing::error!(
-        target: LOG_TARGET,
         log_index = failure.log_index,
         command = failure.command,
         tunnel = failure.tunnel_id,

@@ -11,8 +11,6 @@ use holdfast_runtime::table::forwarding::path_mtu_lookup::{PathKey, PathMtuLooku
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use tokio::time::MissedTickBehavior;
 
-const LOG_TARGET: &str = "holdfast::watchers::path_mtu";
-
 /// A decrease of the path MTU is noticed when the kernel rejects a packet. Polling finds an increase, or a
 /// route whose MTU is below its interface's. A poll takes a few microseconds per LAC.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -74,7 +72,6 @@ fn log_small_mtu(tunnel: &TunnelIndexEntry, mtu: u16, wanted: u16, logged: &mut 
         return;
     }
     tracing::info!(
-        target: LOG_TARGET,
         lac = %tunnel.peer.ip(),
         path_mtu = mtu,
         "the path to this LAC limits subscriber packets to {inner_mtu} bytes, less than [ppp] mtu = {wanted}: \

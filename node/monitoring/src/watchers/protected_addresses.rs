@@ -35,8 +35,6 @@ use tokio::time::MissedTickBehavior;
 
 use super::reachability::{BirdStatus, RoutingStatus};
 
-const LOG_TARGET: &str = "holdfast::watchers::protect";
-
 /// A new address is protected within this time. A poll takes a few microseconds per LAC.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -176,7 +174,6 @@ fn note_failure(polled: &io::Result<HostAddresses>, is_failing: &mut bool, metri
             metrics.count(Counter::HostLooksFailed);
             if !std::mem::replace(is_failing, true) {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     "cannot read this host's addresses from the kernel, so newly added addresses are not \
                      protected from subscribers: {error}"
                 );
@@ -233,7 +230,6 @@ fn log_change(before: &BTreeSet<IpNet>, now: &BTreeSet<IpNet>) {
         (format_networks(added.filter(is_unreserved)), format_networks(removed.filter(is_unreserved)));
     if !(added.is_empty() && removed.is_empty()) {
         tracing::info!(
-            target: LOG_TARGET,
             added,
             removed,
             "the set of addresses protected from subscribers has changed; use [protect] to add addresses or \

@@ -28,8 +28,6 @@ use tokio::time::MissedTickBehavior;
 use self::route_evaluation::{LacAndCoreRouters, RouteSnapshot};
 use self::route_query::RouteQuerier;
 
-const LOG_TARGET: &str = "holdfast::watchers::ways";
-
 /// Routes are checked for only a sample of the LACs. That sample is refreshed every Nth poll, which is every
 /// two seconds.
 const POLLS_PER_SAMPLE: u32 = 10;
@@ -233,7 +231,7 @@ impl ReachabilityTracker {
         match snapshot {
             Ok(snapshot) => {
                 if self.lacs.is_unknown() {
-                    tracing::info!(target: LOG_TARGET, "the kernel answers route lookups again");
+                    tracing::info!("the kernel answers route lookups again");
                 }
                 self.evaluate(snapshot, others_have_core);
             }
@@ -242,7 +240,6 @@ impl ReachabilityTracker {
                 self.core.handle_failure();
                 if self.lacs.handle_failure() {
                     tracing::warn!(
-                        target: LOG_TARGET,
                         looks = ROUTE_FAILED_POLLS,
                         "route lookups in the kernel fail, so this node cannot detect the loss or return of \
                          its route to the LACs or to the core: {error}"
@@ -300,13 +297,12 @@ fn log_lacs(lost: bool, member: bool, lac: Option<IpAddr>) {
     let (on_loss, takes) = effect_on_groups(member);
     if lost {
         tracing::error!(
-            target: LOG_TARGET,
             "this node has lost its way to the LACs (no usable route){on_loss}; check its routes (\"ip route \
              get {lac} from ADDRESS\", with the address that the LACs dial) and its BGP sessions (\"birdc \
              show protocols\")"
         );
     } else {
-        tracing::info!(target: LOG_TARGET, "this node has a route to the LACs again{takes}");
+        tracing::info!("this node has a route to the LACs again{takes}");
     }
 }
 
@@ -314,13 +310,12 @@ fn log_core(lost: bool, member: bool) {
     let (on_loss, takes) = effect_on_groups(member);
     if lost {
         tracing::error!(
-            target: LOG_TARGET,
             "this node has lost its way to the core (no usable route){on_loss}; subscriber packets that arrive \
              here are dropped; check its routes (\"ip route\") and its BGP sessions (\"birdc show \
              protocols\")"
         );
     } else {
-        tracing::info!(target: LOG_TARGET, "this node has a route to the core again{takes}");
+        tracing::info!("this node has a route to the core again{takes}");
     }
 }
 
@@ -339,9 +334,9 @@ fn effect_on_groups(member: bool) -> (&'static str, &'static str) {
 /// Logs each router that has gone down or come up.
 fn log_changes(before: &RoutingStatus, now: &RoutingStatus) {
     for router in now.down.difference(&before.down) {
-        tracing::warn!(target: LOG_TARGET, %router, "a router is down");
+        tracing::warn!(%router, "a router is down");
     }
     for router in before.down.difference(&now.down) {
-        tracing::info!(target: LOG_TARGET, %router, "a router is up");
+        tracing::info!(%router, "a router is up");
     }
 }

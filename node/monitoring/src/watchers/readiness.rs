@@ -22,8 +22,6 @@ use tokio::time::MissedTickBehavior;
 
 use super::reachability::{BirdStatus, RoutingStatus};
 
-const LOG_TARGET: &str = "holdfast::watchers::serving";
-
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of polls before a missing route announcement is logged. BGP sessions take a few seconds to come
 /// up.
@@ -358,7 +356,7 @@ pub(crate) async fn log_problems(sources: ReadinessSources) {
         ticks.tick().await;
         let problems = sources.facts().hindrances();
         for problem in reporter.handle_poll(problems) {
-            tracing::warn!(target: LOG_TARGET, "{}", problem.text());
+            tracing::warn!("{}", problem.text());
         }
     }
 }

@@ -13,8 +13,6 @@ use holdfast_runtime::peers::Frame;
 use holdfast_runtime::table::RuntimeHandles;
 use tokio::time::{MissedTickBehavior, interval};
 
-const LOG_TARGET: &str = "holdfast::watchers::removed";
-
 /// How often connected non-members are notified.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -29,7 +27,7 @@ pub async fn run(common: RuntimeHandles) {
         ticks.tick().await;
         let removed = members.is_removed(node);
         if removed && !was_removed {
-            tracing::error!(target: LOG_TARGET, "{}", removed_text(node));
+            tracing::error!("{}", removed_text(node));
         }
         if let Some(fast) = common.dataplane.fast().filter(|_| removed != was_removed) {
             fast.suspend(removed);

@@ -14,8 +14,6 @@ use holdfast_runtime::table::RuntimeHandles;
 use holdfast_service::human;
 use holdfast_telemetry::metrics::Counter;
 
-const LOG_TARGET: &str = "holdfast::watchers::ride_through";
-
 /// Decides whether the node rides through, publishes the decision, and logs any change.
 pub(super) fn check(decider: &mut RideThroughDecider, common: &RuntimeHandles, health: Health) {
     let Some(members) = &common.members else { return };
@@ -31,13 +29,13 @@ pub(super) fn check(decider: &mut RideThroughDecider, common: &RuntimeHandles, h
     match (published.ride_through.decide(decision), mode) {
         (RideThroughMode::Riding { .. }, RideThroughMode::Riding { .. }) => {}
         (RideThroughMode::Riding { .. }, RideThroughMode::Normal) => {
-            tracing::info!(target: LOG_TARGET, "ride-through has ended: the cluster is working again")
+            tracing::info!("ride-through has ended: the cluster is working again")
         }
         (before, _) if before != mode => {
             common
                 .metrics
                 .add(Counter::RideThroughs, u64::from(matches!(mode, RideThroughMode::Riding { .. })));
-            condition(common).inspect(|condition| tracing::warn!(target: LOG_TARGET, "{}", condition.text));
+            condition(common).inspect(|condition| tracing::warn!("{}", condition.text));
         }
         _ => {}
     }

@@ -21,8 +21,6 @@ use super::announcement_damping::AnnouncementDamper;
 use super::readiness::{ReadinessSources, ServiceProblem};
 use super::ride_through_status;
 
-const LOG_TARGET: &str = "holdfast::watchers::health";
-
 /// The time between two checks. After the TUN link is restored, the route announcer waits for the next check.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// A thread is considered hung only if its heartbeat is overdue in this many consecutive checks. After the
@@ -120,7 +118,7 @@ impl HealthCheckState {
         ride_through_status::check(&mut self.ride_through, common, health);
         let warning = missing_watch_warning(pulses);
         if let Some(text) = warning.as_ref().filter(|_| !self.is_unwatched) {
-            tracing::warn!(target: LOG_TARGET, "{text}");
+            tracing::warn!("{text}");
         }
         self.is_unwatched = warning.is_some();
     }
@@ -128,10 +126,10 @@ impl HealthCheckState {
 
 fn log_change(before: Health, health: Health, thread: Option<String>) {
     match health {
-        Health::Hung => tracing::error!(target: LOG_TARGET, thread, "{}", ServiceProblem::Hung.text()),
-        Health::Stalling => tracing::warn!(target: LOG_TARGET, "{}", ServiceProblem::Stalling.text()),
+        Health::Hung => tracing::error!(thread, "{}", ServiceProblem::Hung.text()),
+        Health::Stalling => tracing::warn!("{}", ServiceProblem::Stalling.text()),
         Health::Unsteady | Health::Well if before.is_sick() => {
-            tracing::info!(target: LOG_TARGET, "the threads of this node are making progress again");
+            tracing::info!("the threads of this node are making progress again");
         }
         Health::Unsteady | Health::Well => {}
     }

@@ -16,8 +16,6 @@ use holdfast_runtime::table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFau
 use holdfast_telemetry::throttled;
 use tokio::time::MissedTickBehavior;
 
-const LOG_TARGET: &str = "holdfast::watchers::trunks";
-
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The nftables rules that isolate whole ports are reinstalled this often, because a firewall reload can
@@ -64,7 +62,7 @@ pub(crate) async fn run(common: RuntimeHandles) {
         let node = common.clone();
         let polled = tasks::blocking(move || {
             if let Err(error) = watch.check_trunks(&node, &config) {
-                throttled!(warn, target: LOG_TARGET, %error, "cannot list the network interfaces, so a lost trunk is not noticed");
+                throttled!(warn, %error, "cannot list the network interfaces, so a lost trunk is not noticed");
             }
             watch
         });
@@ -220,9 +218,9 @@ fn open(
 fn log_changes(before: &TrunkFaults, now: &TrunkFaults) {
     for (name, faults) in now.0.iter().filter(|(name, faults)| before.0.get(*name) != Some(faults)) {
         match faults.first_key_value() {
-            None => tracing::info!(target: LOG_TARGET, trunk = %name, "the trunk is usable"),
-            Some((&TrunkFaults::ALL, why)) => tracing::warn!(target: LOG_TARGET, "the trunk {name} {why}"),
-            Some((vlan, why)) => tracing::warn!(target: LOG_TARGET, "VLAN {vlan} of the trunk {name} {why}"),
+            None => tracing::info!(trunk = %name, "the trunk is usable"),
+            Some((&TrunkFaults::ALL, why)) => tracing::warn!("the trunk {name} {why}"),
+            Some((vlan, why)) => tracing::warn!("VLAN {vlan} of the trunk {name} {why}"),
         }
     }
 }

@@ -13,8 +13,6 @@ use holdfast_cluster::limits::{
 use holdfast_config::Config;
 use holdfast_runtime::table::RuntimeHandles;
 
-const LOG_TARGET: &str = "holdfast::watchers::too_early";
-
 /// If all members start together, they agree on the table version within this time.
 const STARTUP_DELAY: Duration = Duration::from_secs(30);
 
@@ -29,23 +27,25 @@ pub fn warn(common: &RuntimeHandles, config: &Config) {
     let version = common.table.published().version();
     if version < MULTI_LINE_FROM && config.policies.iter().any(|policy| policy.line_metric().is_some()) {
         tracing::warn!(
-            target: LOG_TARGET,
             "multi_line in [[policy]] has no effect on logins until the upgrade is finalized; run \
              \"holdfast cluster finalize\""
         );
     }
     if version < holdfast_cluster::limits::VRFS_FROM && !config.vrfs.is_empty() {
-        tracing::warn!(target: LOG_TARGET, "logins to a VRF are rejected until the upgrade is finalized; run \"holdfast cluster finalize\"");
+        tracing::warn!(
+            "logins to a VRF are rejected until the upgrade is finalized; run \"holdfast cluster finalize\""
+        );
     }
     if version < holdfast_cluster::limits::UNVERIFIED_FROM
         && config.lacs.iter().any(|lac| lac.unverified.pool.is_some())
     {
-        tracing::warn!(target: LOG_TARGET, "failed logins get no unverified session until the upgrade is finalized; run \"holdfast cluster finalize\"");
+        tracing::warn!(
+            "failed logins get no unverified session until the upgrade is finalized; run \"holdfast cluster finalize\""
+        );
     }
     let (sections, until) = unsupported_sections(config, version);
     if common.members.is_some() && !sections.is_empty() {
         tracing::warn!(
-            target: LOG_TARGET,
             version,
             sections = sections.join(", "),
             "some members run a version that does not support these configuration sections: such a member \

@@ -18,8 +18,6 @@ use tokio::time::{Instant, sleep};
 
 use super::drain_and_rebalance::move_groups;
 
-const LOG_TARGET: &str = "holdfast::operator::membership";
-
 /// The time limit for one membership change, even if the client would wait longer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -115,14 +113,14 @@ pub async fn transfer_leadership(shared: &NodeHandles) -> Option<NodeId> {
     }
     while table.published().leads() {
         if Instant::now() > until || table.published().stopped() {
-            tracing::warn!(target: LOG_TARGET, "the leadership transfer timed out; the other members must elect a new leader");
+            tracing::warn!("the leadership transfer timed out; the other members must elect a new leader");
             return None;
         }
         // Retry if no voter took over: a transfer attempt expires after 200 ms.
         let avoid = avoid.clone();
         let result = table.steer(move |replica| pass_leadership(replica, &avoid));
         if result.await.flatten().is_none() {
-            tracing::info!(target: LOG_TARGET, "cannot transfer the leadership: no other voter is available");
+            tracing::info!("cannot transfer the leadership: no other voter is available");
             return None;
         }
         let attempt = Instant::now() + LEADERSHIP_TRANSFER_TIMEOUT / 4;

@@ -13,8 +13,6 @@ use tokio::time::sleep;
 
 use super::leader_commands;
 
-const LOG_TARGET: &str = "holdfast::operator::automatic";
-
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after a membership change has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -46,13 +44,12 @@ pub(crate) async fn reconcile_membership(shared: Arc<NodeHandles>) {
         match leader_commands::execute_on_leader(&shared, members, operation).await {
             Ok(_) => {
                 last_message.clear();
-                tracing::info!(target: LOG_TARGET, step, "changed the cluster membership to match the configuration");
+                tracing::info!(step, "changed the cluster membership to match the configuration");
             }
             Err(error) => {
                 let text = error.to_string();
                 if text != last_message {
                     tracing::warn!(
-                        target: LOG_TARGET,
                         step,
                         "cannot change the cluster membership to match the configuration yet: {text}"
                     );

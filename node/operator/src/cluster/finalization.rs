@@ -35,8 +35,6 @@ use self::stored::StoredCountdown;
 use super::member_rpc::{MemberRequest, MemberRpc};
 use crate::NodeBackend;
 
-const LOG_TARGET: &str = "holdfast::operator::finalization";
-
 /// The features that become available with a finalization, each with the table version that it needs.
 const FEATURES: [(&str, u32); 9] = [
     ("ride-through", RIDE_THROUGH_FROM),
@@ -189,7 +187,7 @@ pub(crate) async fn run_countdown(all: Arc<MemberRpc>) {
             && published.leads()
             && let Err(error) = raise_table_version(&all.backend, "auto_finalize").await
         {
-            tracing::warn!(target: LOG_TARGET, "{error}");
+            tracing::warn!("{error}");
         }
         let stored = {
             let (mut state, delay) = (this.state(), shared.config.load().node.auto_finalize.0);
@@ -262,12 +260,7 @@ async fn raise_table_version(backend: &NodeBackend, cause: &str) -> Result<(), A
                     \"holdfast status\" on the leader shows the outcome";
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     };
-    tracing::info!(
-        target: LOG_TARGET,
-        version,
-        cause,
-        "finalized the upgrade; a rollback is no longer possible"
-    );
+    tracing::info!(version, cause, "finalized the upgrade; a rollback is no longer possible");
     let text = format!("the upgrade to table version {version} was finalized (cause: {cause})");
     backend.process.history.timeline().record(EventKind::Upgrade.event("finalized", text));
     Ok(())

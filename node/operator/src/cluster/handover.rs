@@ -34,8 +34,6 @@ use super::drain_and_rebalance::{propose, shares};
 pub use when_stopping_or_unfit::hand_over_all_groups;
 pub(crate) use when_stopping_or_unfit::hand_over_while_unfit;
 
-const LOG_TARGET: &str = "holdfast::operator::handover";
-
 const TASK: Task = Task::essential("handovers");
 
 /// How often to check which groups are ready to move, and which have moved.
@@ -123,7 +121,6 @@ pub(crate) async fn transfer_groups(
     }
     if !left.is_empty() {
         tracing::warn!(
-            target: LOG_TARGET,
             groups = left.len(),
             "the owner did not hand over these tunnel groups in time; reassigning them without a handover"
         );
@@ -192,7 +189,7 @@ async fn transfer_leadership_from(shared: &NodeHandles, members: &Members, drain
 
 async fn transfer_own_leadership(shared: &NodeHandles) {
     if let Some(leader) = add_and_remove::transfer_leadership(shared).await {
-        tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
+        tracing::info!(leader = leader.get(), "transferred the leadership");
     }
 }
 
@@ -281,9 +278,8 @@ fn report_handover_result(shared: &NodeHandles, moved: usize, kept: usize) {
         shared.metrics.count(Counter::GroupsKept);
     }
     match kept {
-        0 => tracing::info!(target: LOG_TARGET, groups = moved, "tunnel groups handed over"),
+        0 => tracing::info!(groups = moved, "tunnel groups handed over"),
         _ => tracing::warn!(
-            target: LOG_TARGET,
             groups = moved,
             kept,
             "handover incomplete: this node keeps the tunnel groups that no other node took over"

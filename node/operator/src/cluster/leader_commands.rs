@@ -19,8 +19,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{add_and_remove, rolling_restart};
 
-const LOG_TARGET: &str = "holdfast::operator::leader_orders";
-
 /// How long a command may take, including changes of leader. The client waits for 30 s.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(26);
 
@@ -87,7 +85,7 @@ async fn serve_inbox(
     let work = async {
         while let Some(waiting) = requests.recv().await {
             let (node, operation) = (waiting.from.get(), describe_command(waiting.asked.operation));
-            tracing::info!(target: LOG_TARGET, node, operation, "received a cluster command from another node");
+            tracing::info!(node, operation, "received a cluster command from another node");
             reply(shared, members, waiting).await;
         }
     };
@@ -137,7 +135,7 @@ fn check_deadline(metrics: &Metrics, until: Instant) -> Result<(), ApiError> {
     metrics.count(Counter::CommandsLate);
     let text =
         "nothing was done: the command timed out before the leader could start it; run the command again";
-    tracing::warn!(target: LOG_TARGET, "dropped a cluster command from another node: {text}");
+    tracing::warn!("dropped a cluster command from another node: {text}");
     Err(ApiError::new(ErrorCode::Unavailable, text))
 }
 

@@ -31,8 +31,6 @@ use crate::commands::reload;
 use crate::queries::{quality, status_warnings, why};
 use crate::{NodeBackend, support_facts};
 
-const LOG_TARGET: &str = "holdfast::operator::members";
-
 const KIND_PROBLEMS: u8 = 1;
 const KIND_REQUEST: u8 = 2;
 const KIND_REPLY_CHUNK: u8 = 3;
@@ -238,7 +236,7 @@ impl MemberRpc {
         self.runtime.spawn(async move {
             if let Ok(MemberRequest::Reload { operator } | MemberRequest::Shutdown { operator, .. }) = &question {
                 let operator = EscapedText(operator.as_bytes());
-                tracing::info!(target: LOG_TARGET, %operator, through = from.get(), "an operator sent a command through another member");
+                tracing::info!(%operator, through = from.get(), "an operator sent a command through another member");
             }
             let answer = json!(async { handle_request(backend.clone(), question?, options).await }.await).to_string();
             let mut pieces = answer.as_bytes().chunks(CHUNK_BYTES).peekable();

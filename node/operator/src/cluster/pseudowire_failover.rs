@@ -15,8 +15,6 @@ use tokio::time::sleep;
 
 use super::handover;
 
-const LOG_TARGET: &str = "holdfast::operator::trunks";
-
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Everything is reported again after this long, for a member that has missed a report.
@@ -83,10 +81,10 @@ pub(crate) async fn hand_over(shared: Arc<NodeHandles>) {
         let fit = members.fit(view.others.keys().copied().chain([me]).collect());
         let moves = trunk_moves::groups_to_move(&shared.directory, shared.table.published(), &view, &fit);
         if !moves.is_empty() {
-            tracing::warn!(target: LOG_TARGET, "this node cannot use a trunk; handing its pseudowires over to members that can");
+            tracing::warn!("this node cannot use a trunk; handing its pseudowires over to members that can");
             shared.metrics.count(Counter::TrunkHandovers);
             if let Err(error) = handover::transfer_groups(&shared, members, moves, None, None).await {
-                tracing::warn!(target: LOG_TARGET, %error, "cannot hand over the pseudowires");
+                tracing::warn!(%error, "cannot hand over the pseudowires");
             }
         }
     }

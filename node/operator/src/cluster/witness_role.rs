@@ -13,8 +13,6 @@ use tokio::time::{Instant, sleep};
 use super::drain_and_rebalance::move_groups;
 use super::rolling_restart;
 
-const LOG_TARGET: &str = "holdfast::operator::role";
-
 /// How often the role and the owned tunnel groups are checked. The check repeats because a member that has
 /// not seen the new role yet may hand groups back to this node.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -46,17 +44,12 @@ pub(crate) async fn follow_role_changes(shared: Arc<NodeHandles>) {
         match move_groups(&shared, members, ClusterOperation::Drain { node }).await {
             Ok(groups) => {
                 last_message.clear();
-                tracing::info!(
-                    target: LOG_TARGET,
-                    groups,
-                    "this node has become a witness and has handed over its tunnels"
-                );
+                tracing::info!(groups, "this node has become a witness and has handed over its tunnels");
             }
             Err(error) => {
                 let text = error.to_string();
                 if text != last_message {
                     tracing::warn!(
-                        target: LOG_TARGET,
                         "this node is a witness but cannot hand over its tunnels, so it still serves them: \
                          {text}"
                     );

@@ -51,8 +51,6 @@ use vrfs::RequestedVrfs;
 use resend_to_owner::send_to_owners_and_wait;
 use session_count_and_kind::{SESSIONS_MAX, plan};
 
-const LOG_TARGET: &str = "holdfast::operator::coa";
-
 const TASK: Task = Task::essential("coa");
 
 /// The maximum number of concurrent requests. Further requests are rejected.
@@ -84,7 +82,7 @@ pub fn start(shared: &Arc<NodeHandles>, sockets: Vec<CoaSocket>) -> Vec<JoinHand
     });
     let mut tasks = vec![actix::spawn(execute_forwarded_requests(shared.clone()))];
     tasks.extend(sockets.into_iter().map(|socket| {
-        tracing::info!(target: LOG_TARGET, address = %socket.address(), "listening for CoA and Disconnect requests");
+        tracing::info!(address = %socket.address(), "listening for CoA and Disconnect requests");
         actix::spawn(listen(listener.clone(), socket))
     }));
     tasks
@@ -146,7 +144,7 @@ async fn serve_socket(listener: &Rc<CoaListener>, socket: &mut CoaSocket) {
                     }
                 }
                 Err(error) => {
-                    throttled!(warn, target: LOG_TARGET, %error, "cannot read from the CoA socket");
+                    throttled!(warn, %error, "cannot read from the CoA socket");
                     sleep(SOCKET_ERROR_DELAY).await;
                 }
             },
@@ -184,7 +182,7 @@ impl CoaListener {
                 metrics.hit(Limit::CoaRemembered);
                 metrics.count(Counter::CoaRefused);
                 let window = duration::format(policy.window);
-                throttled!(warn, target: LOG_TARGET, %from, "CoA or Disconnect request rejected: too many requests within {window}");
+                throttled!(warn, %from, "CoA or Disconnect request rejected: too many requests within {window}");
                 Some(nak.into())
             }
             CoaAction::Work(request) => self.start_request(request, datagram, answers),
@@ -200,7 +198,7 @@ impl CoaListener {
             CoaDropReason::UnderWay => return self.shared.metrics.count(Counter::CoaRepeated),
         };
         self.shared.metrics.count(counter);
-        throttled!(warn, target: LOG_TARGET, %from, "packet on the CoA socket dropped: {why}");
+        throttled!(warn, %from, "packet on the CoA socket dropped: {why}");
     }
 
     fn start_request(
@@ -259,11 +257,11 @@ impl CoaListener {
             Some(Ok(())) => metrics.count(Counter::CoaDone),
             Some(Err(_)) => {
                 metrics.count(Counter::CoaRefused);
-                throttled!(warn, target: LOG_TARGET, %from, %user, "{what} rejected: {why}");
+                throttled!(warn, %from, %user, "{what} rejected: {why}");
             }
             None => {
                 metrics.count(Counter::CoaUnanswered);
-                throttled!(warn, target: LOG_TARGET, %from, %user, "{what} not answered, because its outcome is unknown: {why}; send it again");
+                throttled!(warn, %from, %user, "{what} not answered, because its outcome is unknown: {why}; send it again");
                 self.server.borrow_mut().leave_unanswered(request);
             }
         }

@@ -33,8 +33,6 @@ pub use self::rates::apply_rates;
 use crate::NodeBackend;
 use crate::cluster::frozen_queries;
 
-const LOG_TARGET: &str = "holdfast::operator::reload";
-
 /// Reads this node's file and applies it. With `expected`, the file must be the one that was validated.
 pub(crate) async fn run(
     backend: &NodeBackend,
@@ -55,7 +53,7 @@ pub(crate) async fn run(
         let text = "a reload was refused, and nothing changed; the node's log has the errors";
         timeline.record_here(EventKind::Reload.event("refused", text));
         backend.shared.metrics.count(Counter::ReloadsFailed);
-        tracing::error!(target: crate::backend::LOG_TARGET, "reload: nothing has changed: {errors}");
+        tracing::error!("reload: nothing has changed: {errors}");
         ApiError::new(ErrorCode::Configuration, errors)
     })
 }
@@ -79,7 +77,7 @@ fn apply(backend: &NodeBackend, plan: Plan) -> Result<ReloadReport, String> {
         admission.set_limits(admission_limits(&config));
     }
     if let Err(error) = log.set_level(&config.log.level) {
-        tracing::warn!(target: LOG_TARGET, %error, "cannot change the log level");
+        tracing::warn!(%error, "cannot change the log level");
     }
     shared.radius.configure(Settings::of(&config));
     let policies = Policies::of(&config);
@@ -170,15 +168,15 @@ fn renew_certificate(members: &Members, config: &Config) -> Option<Result<String
 
 fn log_report(report: &ReloadReport) {
     for change in &report.applied {
-        tracing::info!(target: LOG_TARGET, "reload: {change}");
+        tracing::info!("reload: {change}");
     }
     for change in &report.needs_restart {
-        tracing::warn!(target: LOG_TARGET, "reload: needs a restart: {change}");
+        tracing::warn!("reload: needs a restart: {change}");
     }
     if report.applied.is_empty() && report.needs_restart.is_empty() {
-        tracing::info!(target: LOG_TARGET, "reload: nothing has changed");
+        tracing::info!("reload: nothing has changed");
     }
     for warning in report.effects.iter().chain(&report.warnings) {
-        tracing::warn!(target: LOG_TARGET, "reload: {warning}");
+        tracing::warn!("reload: {warning}");
     }
 }

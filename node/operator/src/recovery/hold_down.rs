@@ -24,8 +24,6 @@ use holdfast_service::human;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-const LOG_TARGET: &str = "holdfast::recovery::hold_down";
-
 /// Contains the end of the hold-down, in milliseconds of table time.
 pub(super) const FILE: &str = "hold-down";
 /// How often the hold-down is announced. This is well below the second that a new member waits before it
@@ -142,7 +140,7 @@ async fn sync_with_members(shared: Arc<NodeHandles>, mut end_ms: u64) {
             let _ = spawn_blocking(move || store(&config, announced_ms)).await;
         } else if is_active && remaining(&shared).is_zero() {
             is_active = false;
-            tracing::info!(target: LOG_TARGET, "the hold-down after the promotion or recovery has ended");
+            tracing::info!("the hold-down after the promotion or recovery has ended");
             // A leftover file is harmless, because its time is in the past.
             let _ = spawn_blocking(move || super::remove_file(&config.node.data_dir, FILE)).await;
         } else if is_active {

@@ -10,8 +10,6 @@ use std::path::Path;
 use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 
-const LOG_TARGET: &str = "holdfast::recovery::last_heard";
-
 const FILE: &str = "last-heard";
 
 /// Tunnel ID, session ID, and milliseconds since boot.
@@ -31,7 +29,7 @@ impl SavedLastPacketTimes {
         });
         let text = serde_json::to_vec(&entries).expect("the entries are plain numbers");
         if let Err(error) = fs::write(data_dir.join(FILE), text) {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot save when the sessions were last active; calls that were cleared during the outage are billed only up to its start");
+            tracing::warn!(%error, "cannot save when the sessions were last active; calls that were cleared during the outage are billed only up to its start");
         }
     }
 

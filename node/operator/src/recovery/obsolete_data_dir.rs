@@ -20,8 +20,6 @@ use holdfast_runtime::peers::{Frame, Hello, PeerEventHandler};
 
 use super::hold_down;
 
-const LOG_TARGET: &str = "holdfast::recovery::obsolete";
-
 /// The file is empty, so that it fits on a full disk.
 const MARKER: &str = "obsolete";
 /// Contains the time of this node's last promotion, in milliseconds of the table's elapsed time.
@@ -40,7 +38,7 @@ pub fn sync_marker(data_dir: &Path) {
 }
 
 fn log_marker_error(error: io::Error) {
-    tracing::error!(target: LOG_TARGET, "cannot mark the data directory as obsolete: {error}; move it away by hand");
+    tracing::error!("cannot mark the data directory as obsolete: {error}; move it away by hand");
 }
 
 /// Returns an error message if this node's data is obsolete, so that the node must not serve without other
@@ -76,7 +74,6 @@ pub fn move_to_backup(config: &Config) -> Result<(), String> {
         )
     })?;
     tracing::warn!(
-        target: LOG_TARGET,
         backup = %backup.display(),
         "moved the obsolete session table aside; this node joins the cluster as a new member"
     );

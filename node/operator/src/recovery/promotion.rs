@@ -31,8 +31,6 @@ use super::last_activity::SavedLastPacketTimes;
 use super::member_check::{self, DnsFailurePolicy};
 use super::{hold_down, obsolete_data_dir};
 
-const LOG_TARGET: &str = "holdfast::recovery::promotion";
-
 const MARKER: &str = "promote";
 /// An older marker is ignored, because the other members may have returned since they were checked.
 const MARKER_LIFETIME: Duration = Duration::from_secs(120);
@@ -82,7 +80,7 @@ impl PromotionCandidate<'_> {
             let data_dir = self.config.node.data_dir.display();
             refused(ErrorCode::Unavailable, format!("cannot write to {data_dir}: {error}"))
         })?;
-        tracing::warn!(target: LOG_TARGET, "an operator has promoted this node; restarting as the only member of the cluster");
+        tracing::warn!("an operator has promoted this node; restarting as the only member of the cluster");
         tokio::spawn(async {
             sleep(REPLY_DELAY).await;
             RESTART.send_replace(true);
@@ -224,7 +222,6 @@ pub fn complete(config: &Config) -> Result<Option<SavedLastPacketTimes>, String>
     };
     let Some(marker) = marker.filter(is_valid) else {
         tracing::warn!(
-            target: LOG_TARGET,
             "ignoring an interrupted promotion; run \"holdfast cluster promote\" again if it is needed"
         );
         return Ok(None);
@@ -236,14 +233,10 @@ pub fn complete(config: &Config) -> Result<Option<SavedLastPacketTimes>, String>
     if let Some(notice) = super::mppe_notice(survivor.table().mppe_session_count())
         && survivor.may_lack_changes()
     {
-        tracing::warn!(target: LOG_TARGET, "{notice}");
+        tracing::warn!("{notice}");
     }
     let recovery_id = super::become_only_member(config, survivor).map_err(|error| failed(&error))?;
-    tracing::warn!(
-        target: LOG_TARGET,
-        recovery_id,
-        "this node was promoted and is now the only member of the cluster"
-    );
+    tracing::warn!(recovery_id, "this node was promoted and is now the only member of the cluster");
     Ok(Some(last_activity))
 }
 

@@ -35,8 +35,6 @@ use crate::traffic::round::{CheckpointRoundState, REPORT_INTERVAL, open_stops};
 use crate::traffic::tally::ProcessIncarnation;
 use crate::traffic::{CounterStore, TotalsBySession, TrafficTotals};
 
-const LOG_TARGET: &str = "holdfast::accounting::checkpoint";
-
 pub(super) const TASK: Task = Task::essential("traffic-counters");
 
 /// How often a standalone node writes the totals.
@@ -214,7 +212,7 @@ impl CounterCheckpoint {
                 true => "the other members keep this node's counters",
                 false => "the displayed counters are not updated",
             };
-            throttled!(warn, target: LOG_TARGET, %error, "cannot write the traffic counter checkpoint; {effect}");
+            throttled!(warn, %error, "cannot write the traffic counter checkpoint; {effect}");
             is_reported.then_some(())?;
         }
         self.publish(round.reported.clone());
@@ -364,11 +362,11 @@ fn read(path: &Path, restore: impl FnOnce(&str) -> bool) {
     match fs::read(path).map(|bytes| restore(&String::from_utf8_lossy(&bytes))) {
         Ok(true) => {}
         Ok(false) => {
-            tracing::warn!(target: LOG_TARGET, path = %path.display(), "the traffic counter checkpoint is corrupt; {EFFECT}")
+            tracing::warn!(path = %path.display(), "the traffic counter checkpoint is corrupt; {EFFECT}")
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "cannot read the traffic counter checkpoint; {EFFECT}")
+            tracing::warn!(path = %path.display(), %error, "cannot read the traffic counter checkpoint; {EFFECT}")
         }
     }
 }

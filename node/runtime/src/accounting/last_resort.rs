@@ -8,8 +8,6 @@ use holdfast_telemetry::throttled;
 
 use super::{AccountingDeliveryTask, AccountingFuture, AccountingOutcome, request_content, undelivered};
 
-const LOG_TARGET: &str = "holdfast::accounting";
-
 impl AccountingDeliveryTask {
     /// Like [`Self::deliver`]. A record leaves the table only if a server or the file has it.
     pub(super) fn deliver_or_save(&self, key: RequestKey, group: &str, request: Request) -> AccountingFuture {
@@ -44,11 +42,11 @@ impl AccountingDeliveryTask {
             ) {
                 Some(Ok(())) => {
                     common.metrics.count(counter);
-                    throttled!(error, target: LOG_TARGET, %session, %file, "an accounting record has moved to a file, because {cause}");
+                    throttled!(error, %session, %file, "an accounting record has moved to a file, because {cause}");
                     AccountingOutcome::Discarded
                 }
                 Some(Err(error)) => {
-                    throttled!(warn, target: LOG_TARGET, %session, %file, %error, "cannot move an accounting record to a file; it stays pending");
+                    throttled!(warn, %session, %file, %error, "cannot move an accounting record to a file; it stays pending");
                     AccountingOutcome::Unanswered
                 }
                 None => AccountingOutcome::Unanswered,

@@ -20,8 +20,6 @@ use crate::members::topics::{Topic, TopicHandler};
 use crate::peers::Frame;
 use crate::table::delivery_state::SharedDeliveryState;
 
-const LOG_TARGET: &str = "holdfast::accounting::relay";
-
 /// How long the other member tries its servers. With the default timers, that includes one failover.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(18);
 
@@ -175,7 +173,7 @@ impl TopicHandler for AccountingRelay {
                 notices.into_iter().for_each(|notice| state.received.push(notice));
             }
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "cannot decode a relayed accounting message");
+                tracing::debug!(from = from.get(), %error, "cannot decode a relayed accounting message");
                 return None;
             }
         }

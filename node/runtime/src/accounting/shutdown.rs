@@ -17,8 +17,6 @@ use super::{AccountingClient, AccountingOutcome, DirectAccountingClient};
 use crate::radius_sockets::RadiusHandle;
 use crate::table::RuntimeHandles;
 
-const LOG_TARGET: &str = "holdfast::accounting::last_records";
-
 /// How long a node waits for its last records to be confirmed.
 const STOPS_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -73,7 +71,6 @@ async fn flush(common: &RuntimeHandles, radius: &Arc<RadiusHandle>, others: Dura
             return Ok(());
         }
         tracing::warn!(
-            target: LOG_TARGET,
             records,
             sessions,
             "no server has acknowledged the pending accounting records; they are kept for the next start"
@@ -126,16 +123,16 @@ async fn send_accounting_off(common: &RuntimeHandles, radius: &Arc<RadiusHandle>
         let outcome = servers.deliver(&group, Request::Off { unix_s }).await;
         match outcome {
             AccountingOutcome::Confirmed => {
-                tracing::info!(target: LOG_TARGET, group, "Accounting-Off acknowledged")
+                tracing::info!(group, "Accounting-Off acknowledged")
             }
             AccountingOutcome::Impossible(why) => {
-                tracing::warn!(target: LOG_TARGET, group, "cannot send the Accounting-Off: {why}")
+                tracing::warn!(group, "cannot send the Accounting-Off: {why}")
             }
             AccountingOutcome::Unanswered
             | AccountingOutcome::NoServer
             | AccountingOutcome::Cancelled
             | AccountingOutcome::Discarded => {
-                tracing::warn!(target: LOG_TARGET, group, "no server acknowledged the Accounting-Off")
+                tracing::warn!(group, "no server acknowledged the Accounting-Off")
             }
         }
     }

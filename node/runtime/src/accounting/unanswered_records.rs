@@ -7,8 +7,6 @@ use holdfast_telemetry::logging::EscapedText;
 
 use super::AccountingDeliveryTask;
 
-const LOG_TARGET: &str = "holdfast::accounting";
-
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(500);
 
 impl AccountingDeliveryTask {
@@ -24,7 +22,6 @@ impl AccountingDeliveryTask {
         {
             let session = &records.oldest.session;
             tracing::warn!(
-                target: LOG_TARGET,
                 session = %session.acct_session_id,
                 user = %EscapedText(session.user().unwrap_or_default()),
                 calling = %EscapedText(&session.calling_number),

@@ -17,8 +17,6 @@ use tokio::task::spawn_blocking;
 
 use crate::table::RuntimeHandles;
 
-const LOG_TARGET: &str = "holdfast::accounting";
-
 pub(super) const TASK: Task = Task::optional("undelivered-records");
 
 const DIRECTORY: &str = "undelivered";
@@ -91,7 +89,7 @@ pub(super) async fn watch(common: RuntimeHandles) {
         match tasks::propagate_panic(spawn_blocking(move || check_and_list(&handles)).await) {
             Some(Ok(files)) => common.table.published().accounting.delivery.lock().files = files,
             Some(Err(error)) => {
-                throttled!(warn, target: LOG_TARGET, %error, "cannot update the directory \"{DIRECTORY}\"; retrying")
+                throttled!(warn, %error, "cannot update the directory \"{DIRECTORY}\"; retrying")
             }
             None => {}
         }

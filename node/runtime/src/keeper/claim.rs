@@ -16,8 +16,6 @@ use super::descriptors::{
 };
 use super::network_setup::NetworkSetup;
 
-const LOG_TARGET: &str = "holdfast::keeper::claim";
-
 /// The number of consecutive daemons that may die before completing the handover. The next daemon then starts
 /// from scratch.
 const PROCESSES_MAX: usize = 16;
@@ -47,7 +45,7 @@ impl StartupKeeperConnection {
     pub fn place() -> Self {
         let connection = KeeperConnection::connect_to_end(NAME).inspect_err(|error| {
             if error.kind() != io::ErrorKind::ConnectionRefused {
-                tracing::warn!(target: LOG_TARGET, "keeper: {error}; run \"ss -xlp\" to identify the process");
+                tracing::warn!("keeper: {error}; run \"ss -xlp\" to identify the process");
             }
         });
         Self(connection.ok())
@@ -60,7 +58,6 @@ impl StartupKeeperConnection {
         let claimed = self.0.map(|connection| claim(connection, config, lingers, is_standalone)).transpose();
         let claimed = claimed.inspect_err(|error| {
             tracing::warn!(
-                target: LOG_TARGET,
                 %error,
                 "cannot take over from the keeper; if the L2TP port is reported as in use, stop the \
                  keeper process"
@@ -133,7 +130,7 @@ fn stop_previous_forwarding(
     kept: &DescriptorSet,
     why: &str,
 ) -> io::Result<InheritedResources> {
-    tracing::info!(target: LOG_TARGET, "stopping the fast path of the previous process: {why}");
+    tracing::info!("stopping the fast path of the previous process: {why}");
     connection.end()?;
     dispose_of(kept.lookup_maps());
     let mut claim = InheritedResources::default();
@@ -175,7 +172,6 @@ fn adopt(
 pub(super) fn close(earlier: &DescriptorSet) {
     if let Err(error) = earlier.close() {
         tracing::warn!(
-            target: LOG_TARGET,
             %error,
             "session counters are missing the traffic since the last checkpoint of the previous process"
         );

@@ -28,8 +28,6 @@ use super::network_setup::NetworkSetup;
 use super::process;
 use crate::traffic::counter_files::{FILE, KEEPER_FILE};
 
-const LOG_TARGET: &str = "holdfast::keeper::deposit";
-
 /// How often to check that the keeper is alive and holds the current descriptors.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay before a failed deposit is retried.
@@ -139,7 +137,6 @@ impl DaemonDescriptors {
         match OpenOptions::new().write(true).create(true).truncate(false).open(&path) {
             Ok(file) => kept.add(TOTALS_FILE, file),
             Err(error) => tracing::warn!(
-                target: LOG_TARGET,
                 path = %path.display(), %error,
                 "cannot open the counters file for writing: traffic that the fast path forwards while the \
                  daemon is down will be missing from accounting"
@@ -202,7 +199,7 @@ impl KeeperDescriptorSync {
             state.earlier = state.own.snapshot_counter_files()?;
         }
         self.sync_with_keeper();
-        tracing::info!(target: LOG_TARGET, "fast path: took over forwarding and counters from the previous process");
+        tracing::info!("fast path: took over forwarding and counters from the previous process");
         Ok(())
     }
 
@@ -235,7 +232,7 @@ impl KeeperDescriptorSync {
         }
         // `END` has also ended the endless lease, if the keeper had it.
         if let Err(error) = links.add_endless_lease().and_then(|()| state.send_to_keeper(links)) {
-            tracing::warn!(target: LOG_TARGET, "keeper: the XDP program is detached, which resets the links: {error}");
+            tracing::warn!("keeper: the XDP program is detached, which resets the links: {error}");
         }
     }
 
@@ -253,7 +250,7 @@ impl KeeperDescriptorSync {
         let Some(fast) = loaded else { return };
         fast.note_deposited();
         if *self.after_exit.swap(Arc::new(now.clone())) != now && now != ForwardingAfterExit::Idle {
-            tracing::info!(target: LOG_TARGET, "keeper: {now}");
+            tracing::info!("keeper: {now}");
         }
     }
 }

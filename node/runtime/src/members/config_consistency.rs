@@ -24,8 +24,6 @@ use crate::peers::{Hello, StoredMembership};
 use mismatch_and_clock_warnings::CLOCK_SKEW_MIN_S;
 pub use mismatch_and_clock_warnings::MemberMismatch;
 
-const LOG_TARGET: &str = "holdfast::members::agreement";
-
 /// Releases that support this table version send fitness reports, which list a member's missing filters and
 /// RADIUS servers.
 const FITNESS_FROM: u32 = 12;
@@ -250,16 +248,12 @@ impl ConsistencyState {
         for difference in found.iter().filter(|found| !reported.logged.contains(found)) {
             let text = format!("the members disagree: {}", difference.text(node));
             match difference.is_grave() {
-                true => tracing::error!(target: LOG_TARGET, node = node.get(), "{text}"),
-                false => tracing::warn!(target: LOG_TARGET, node = node.get(), "{text}"),
+                true => tracing::error!(node = node.get(), "{text}"),
+                false => tracing::warn!(node = node.get(), "{text}"),
             }
         }
         if found.is_empty() && !reported.logged.is_empty() {
-            tracing::info!(
-                target: LOG_TARGET,
-                node = node.get(),
-                "a member's configuration and clock match this node's again"
-            );
+            tracing::info!(node = node.get(), "a member's configuration and clock match this node's again");
         }
         reported.logged = found;
     }

@@ -15,8 +15,6 @@ use super::Members;
 use super::config_consistency::ConfigConsistencyChecker;
 use super::topics::{Topic, TopicHandler};
 
-const LOG_TARGET: &str = "holdfast::members::settings";
-
 /// If more keys of a section differ, only the section is named.
 const NAMED_KEYS_MAX: usize = 3;
 
@@ -68,7 +66,7 @@ impl TopicHandler for ConfigConsistencyChecker {
     fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
         // The parser's error is not logged, because it could quote a digest.
         let Ok(settings) = serde_json::from_slice(message) else {
-            tracing::debug!(target: LOG_TARGET, from = from.get(), "cannot decode a member's configuration digests");
+            tracing::debug!(from = from.get(), "cannot decode a member's configuration digests");
             return None;
         };
         self.set_settings_of(from, settings);

@@ -18,8 +18,6 @@ use crate::traffic::exchange::{
 use crate::traffic::member_report_times::report_timeout;
 use crate::traffic::{TotalsBySession, counter_store};
 
-const LOG_TARGET: &str = "holdfast::table::incoming";
-
 /// The pause after each frame of a report, so that Raft's messages never queue behind megabytes of counters.
 const FRAME_PAUSE: Duration = Duration::from_micros(500);
 
@@ -40,7 +38,7 @@ pub(crate) struct CounterMessageListener {
 impl TopicHandler for CounterMessageListener {
     fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
         let Some(handled) = self.exchange.handle_message(clock::since_boot(), from, message) else {
-            tracing::debug!(target: LOG_TARGET, from = from.get(), "ignoring a malformed traffic report");
+            tracing::debug!(from = from.get(), "ignoring a malformed traffic report");
             return None;
         };
         if let Some(metrics) = self.metrics.get() {

@@ -24,8 +24,6 @@ use super::Members;
 use super::config_consistency::MemberMismatch;
 use super::topics::{Topic, TopicHandler};
 
-const LOG_TARGET: &str = "holdfast::members::fitness";
-
 /// The [`FitnessAssessor`], shared between threads.
 #[derive(Debug, Default)]
 pub(crate) struct SharedFitnessAssessor(Mutex<FitnessAssessor>);
@@ -41,7 +39,7 @@ impl TopicHandler for SharedFitnessAssessor {
         match serde_json::from_slice(message) {
             Ok(note) => self.lock().handle_report(clock::since_boot(), from, note),
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "cannot decode a member's fitness report");
+                tracing::debug!(from = from.get(), %error, "cannot decode a member's fitness report");
                 return None;
             }
         }

@@ -10,8 +10,6 @@ use holdfast_cluster::{NodeId, Timers};
 use holdfast_management::api::{Condition, ConditionCode};
 use parking_lot::Mutex;
 
-const LOG_TARGET: &str = "holdfast::members::probe_ways";
-
 /// UDP is considered blocked when heartbeats have arrived only over TCP for this long.
 const UDP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -45,7 +43,7 @@ impl HeartbeatArrivalTimes {
         };
         (arrivals.datagram, arrivals.pauses) = (now, None);
         if std::mem::take(&mut arrivals.is_missed) {
-            tracing::info!(target: LOG_TARGET, node = from.get(), "receiving UDP from a member again");
+            tracing::info!(node = from.get(), "receiving UDP from a member again");
         }
     }
 
@@ -64,7 +62,7 @@ impl HeartbeatArrivalTimes {
         arrivals.stream = now;
         if !arrivals.is_missed && now > arrivals.datagram + UDP_TIMEOUT {
             arrivals.is_missed = true;
-            tracing::warn!(target: LOG_TARGET, "{}", warning_text(from));
+            tracing::warn!("{}", warning_text(from));
         }
     }
 

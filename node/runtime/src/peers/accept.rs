@@ -24,8 +24,6 @@ use super::refusal::ConnectionRefusal;
 use super::stream::{self, ConnectionError, PeerCertificateChain};
 use super::{Frame, Hello, PeerEventHandler, StreamPauseTracker, revocation};
 
-const LOG_TARGET: &str = "holdfast::peers::accept";
-
 /// Maximum bytes drained from a rejected connection. A Hello is much shorter.
 const DRAIN_BYTES_MAX: u64 = 64 * 1024;
 
@@ -72,7 +70,7 @@ impl Acceptor {
             match listener.accept().await {
                 Ok((stream, address)) => self.spawn_handshake(stream, address),
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, "cannot accept a connection from another member: {error}");
+                    tracing::warn!("cannot accept a connection from another member: {error}");
                     // The likely cause is a lack of file descriptors, so an immediate retry would only spin.
                     tokio::time::sleep(SETUP_TIMEOUT / 10).await;
                 }
@@ -112,7 +110,7 @@ impl Acceptor {
                     acceptor.shared.refusals.record(metrics, address, &refusal);
                 }
                 other => {
-                    tracing::debug!(target: LOG_TARGET, %address, "an incoming peer connection failed: {other}")
+                    tracing::debug!(%address, "an incoming peer connection failed: {other}")
                 }
             }
         });
@@ -180,7 +178,7 @@ impl Acceptor {
         let key = match DatagramKeys::export(stream.get_ref().1) {
             Ok(key) => self.shared.inbound_keys.add(hello.node, key),
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %address, "cannot derive the datagram key: {error}");
+                tracing::warn!(%address, "cannot derive the datagram key: {error}");
                 return;
             }
         };
@@ -237,7 +235,7 @@ impl Acceptor {
         if let ConnectionError::Refused(refusal) = &ended {
             self.shared.refusals.record(&self.shared.metrics, address, refusal);
         }
-        tracing::debug!(target: LOG_TARGET, node = node.get(), %address, "the incoming connection from a member closed: {ended}");
+        tracing::debug!(node = node.get(), %address, "the incoming connection from a member closed: {ended}");
     }
 
     /// Applies the frame and returns `true` if it lists revoked certificates. The transport handles such
@@ -253,7 +251,7 @@ impl Acceptor {
         // The disk write must not delay heartbeats.
         tokio::task::spawn_blocking(move || {
             if let Err(error) = shared.revoke(&revocations) {
-                tracing::error!(target: LOG_TARGET, "cannot store a certificate revocation: {error}");
+                tracing::error!("cannot store a certificate revocation: {error}");
             }
         });
         true

@@ -26,8 +26,6 @@ use super::refusal::ConnectionRefusal;
 use super::stream::{self, ConnectionError, PeerCertificateChain};
 use super::{Hello, PeerEventHandler};
 
-const LOG_TARGET: &str = "holdfast::peers::dial";
-
 /// Queued frames are batched into one write, up to about this many bytes.
 const WRITE_BATCH_BYTES: usize = 32 * 1024;
 
@@ -50,11 +48,7 @@ impl Dialler {
             () = self.dial() => return,
             was_up = hung_up => was_up,
         };
-        tracing::info!(
-            target: LOG_TARGET,
-            node = self.node.get(),
-            "closed the connection to a node that is no longer a member"
-        );
+        tracing::info!(node = self.node.get(), "closed the connection to a node that is no longer a member");
         if was_up {
             self.shared.metrics.count(Counter::PeersLost);
             self.events.on_down(self.node, false);
@@ -175,7 +169,7 @@ impl Dialler {
         member.connection.store(Some(connection.clone()));
         let _down = OutboundConnectionGuard(member);
         let node = self.node;
-        tracing::info!(target: LOG_TARGET, node = node.get(), %address, program = hello.program, "connected to a member");
+        tracing::info!(node = node.get(), %address, program = hello.program, "connected to a member");
         member.with_details(|notes| {
             notes.hello = Some(hello.clone());
             notes.last_error = None;
@@ -193,7 +187,7 @@ impl Dialler {
 
     fn handle_connection_lost(&self, address: SocketAddr, ended: &ConnectionError) {
         let node = self.node;
-        tracing::warn!(target: LOG_TARGET, node = node.get(), %address, "lost the connection to a member: {ended}");
+        tracing::warn!(node = node.get(), %address, "lost the connection to a member: {ended}");
         self.member.with_details(|notes| notes.last_error = Some(ended.to_string()));
         self.shared.metrics.count(Counter::PeersLost);
         self.events.on_down(node, false);
@@ -214,7 +208,7 @@ impl Dialler {
             changed
         });
         if changed {
-            tracing::warn!(target: LOG_TARGET, node = node.get(), %address, "cannot reach a member: {ended}");
+            tracing::warn!(node = node.get(), %address, "cannot reach a member: {ended}");
         }
     }
 }

@@ -37,8 +37,6 @@ use super::{
     StoredMembership, credentials,
 };
 
-const LOG_TARGET: &str = "holdfast::peers::handle";
-
 /// The entry point of the peer transport. See [`PeerTransport::start`].
 #[derive(Debug)]
 pub struct PeerTransport;
@@ -413,7 +411,7 @@ impl TransportState {
             return self.revoked.save();
         }
         for Revocation { certificate, node, .. } in &new {
-            tracing::warn!(target: LOG_TARGET, %certificate, node = node.get(), "a member's certificate was revoked");
+            tracing::warn!(%certificate, node = node.get(), "a member's certificate was revoked");
         }
         for member in self.members.load().values() {
             // Send this before closing any connection, because the member's own certificate may need

@@ -10,8 +10,6 @@ use holdfast_telemetry::metrics::{Counter, Metrics};
 
 use super::limits::LOG_INTERVAL;
 
-const LOG_TARGET: &str = "holdfast::peers::refusal";
-
 /// Why a connection is rejected. The message includes the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ConnectionRefusal {
@@ -107,7 +105,7 @@ impl RefusalLog {
         let counter = refusal.counter();
         metrics.count(counter);
         if let Some(others) = self.check_rate_limit(counter) {
-            tracing::warn!(target: LOG_TARGET, %address, others, "a peer was refused: {refusal}");
+            tracing::warn!(%address, others, "a peer was refused: {refusal}");
         }
     }
 
@@ -115,7 +113,7 @@ impl RefusalLog {
     pub(super) fn record_message(&self, metrics: &Metrics, counter: Counter, text: impl fmt::Display) {
         metrics.count(counter);
         if let Some(others) = self.check_rate_limit(counter) {
-            tracing::warn!(target: LOG_TARGET, others, "{text}");
+            tracing::warn!(others, "{text}");
         }
     }
 

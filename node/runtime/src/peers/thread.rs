@@ -19,8 +19,6 @@ use super::handle::{Member, TransportState};
 use super::limits::RECONNECT_BACKOFF;
 use super::{PeerEventHandler, StartError};
 
-const LOG_TARGET: &str = "holdfast::peers::thread";
-
 /// The listening sockets. They are opened before the thread starts, so that the caller gets any error.
 pub(super) struct Sockets {
     tcp: TcpListener,
@@ -99,7 +97,7 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     while Task::essential(name).catch_async(task()).await.is_none() {
-        tracing::error!(target: LOG_TARGET, name, "a task of the peers thread panicked; restarting the task");
+        tracing::error!(name, "a task of the peers thread panicked; restarting the task");
         tokio::time::sleep(RECONNECT_BACKOFF.0).await;
     }
 }

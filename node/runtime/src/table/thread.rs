@@ -26,8 +26,6 @@ use crate::members::PeerNotification;
 use entry_capacity::{ApplyRoundStats, ChangesPerEntryLimit};
 use failure_detector::{FailureDetector, LocalStatus};
 
-const LOG_TARGET: &str = "holdfast::table::thread";
-
 /// The thread is considered hung if it reports no progress for this long. A sync of a slow disk takes less.
 pub const HANG_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often Raft's clock ticks.
@@ -173,7 +171,7 @@ impl TableThread {
         if let Some(next) = result.next_leader
             && let Err(error) = self.engine.replica_mut().transfer_leadership(next)
         {
-            tracing::warn!(target: LOG_TARGET, to = next.get(), %error, "cannot transfer leadership");
+            tracing::warn!(to = next.get(), %error, "cannot transfer leadership");
         }
     }
 

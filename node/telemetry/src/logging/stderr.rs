@@ -12,8 +12,6 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{SigSet, SigmaskHow};
 
-const LOG_TARGET: &str = "holdfast::logging::stderr";
-
 /// Capacity of the queue in bytes, which is about 20,000 lines.
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How long an exiting process waits for the reader.
@@ -167,7 +165,6 @@ impl LogLineQueue {
             if lines > 0 {
                 reported += lines;
                 tracing::warn!(
-                    target: LOG_TARGET,
                     lines,
                     "log lines were dropped because the log was not read; check journald or the log collector"
                 );

@@ -1,49 +1,37 @@
-//! Log targets, as `[log] level` selects them and as log lines show them.
+//! Builds the filter for `[log] level`.
 //!
-//! Targets are part of the released interface, and must not change when code moves. Each module that logs therefore
-//! names its target in a constant `LOG_TARGET`, instead of using its module path. `testbed/log-targets.txt` lists them.
+//! A log line's target is its module path, except for the subscriber and audit logs, which name theirs.
 
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
 
-/// Targets of earlier releases that `[log] level` still accepts, and the public targets that they select.
-const MOVED: [(&str, &str); 7] = [
-    ("holdfast::actors::accounting", "holdfast::accounting"),
-    ("holdfast::actors::members", "holdfast::members"),
-    ("holdfast::actors::members", "holdfast::table::detector"),
-    ("holdfast::actors::subscriber", "holdfast::table::online"),
-    ("holdfast::actors::table", "holdfast::table"),
-    ("holdfast::server", "holdfast::operator"),
-    ("holdfast::server", "holdfast::watchers"),
+/// The short targets that the manual shows, and the modules that each selects.
+const GROUPS: [(&str, &[&str]); 2] = [
+    ("holdfast::peers", &["holdfast_runtime::peers"]),
+    (
+        "holdfast::actors",
+        &[
+            "holdfast_control",
+            "holdfast_runtime::accounting",
+            "holdfast_runtime::members",
+            "holdfast_runtime::table",
+            "holdfast::table",
+        ],
+    ),
 ];
 
 /// The target of the audit log of the console and the HTTP API. `[log] level` cannot turn it off.
 const WEB_AUDIT: &str = "holdfast::web::audit";
 
-/// Builds the filter for `[log] level`.
 pub(super) fn filter(level: &str) -> Targets {
-    let targets: Targets = with_moved_targets(level).parse().expect("the configuration was validated");
-    targets.with_target(WEB_AUDIT, Level::INFO)
-}
-
-/// The rest of `path`, if `path` is `module` or a module inside it.
-fn below<'a>(path: &'a str, module: &str) -> Option<&'a str> {
-    path.strip_prefix(module).filter(|rest| rest.is_empty() || rest.starts_with("::"))
-}
-
-/// Adds the directives that follow from [`MOVED`]. They come first, because the last directive for a target applies.
-fn with_moved_targets(directives: &str) -> String {
-    let levels = directives.split(',').filter_map(|directive| directive.split_once('='));
-    let moved = levels.flat_map(|(target, level)| {
-        // Add nothing if the directive already covers the new name: the added directive could override others
-        // that are more specific than this one.
-        let selects = move |name: &str| below(name, target.trim()).is_some();
-        MOVED
-            .iter()
-            .filter(move |(old, new)| selects(old) && !selects(new))
-            .map(move |(_, new)| format!("{new}={level}"))
+    let given: Targets = level.parse().expect("the configuration was validated");
+    let of_groups = given.iter().flat_map(|(target, level)| {
+        let groups = GROUPS.iter().filter(move |(name, _)| *name == target);
+        groups.flat_map(|(_, modules)| *modules).map(move |module| (*module, level))
     });
-    moved.chain([directives.to_owned()]).collect::<Vec<_>>().join(",")
+    // The last directive for a target applies.
+    let all = Targets::from_iter(of_groups).with_targets(&given).with_target(WEB_AUDIT, Level::INFO);
+    given.default_level().into_iter().fold(all, Targets::with_default)
 }
 
 #[cfg(test)]
@@ -63,23 +51,25 @@ mod tests {
 
     #[test]
     fn most_specific_log_target_sets_the_level() {
-        let packet_loop = "holdfast::io::shard";
-        assert!(logs_debug("info,holdfast::io=debug", packet_loop));
-        assert!(!logs_debug("holdfast::io::shard=warn,holdfast::io=debug", packet_loop));
+        let packet_loop = "holdfast_io::packet_loop";
+        assert!(logs_debug("info,holdfast_io=debug", packet_loop));
+        assert!(!logs_debug("holdfast_io::packet_loop=warn,holdfast_io=debug", packet_loop));
+        assert!(logs_debug("info,holdfast=debug", packet_loop));
+        assert!(logs_debug("debug", packet_loop));
         assert!(!logs_debug("holdfast::table=warn,holdfast=debug", ONLINE));
         assert!(logs_debug("warn,holdfast::table", ONLINE));
-        assert!(!logs_debug("info,holdfast::io=debug", ONLINE));
+        assert!(!logs_debug("info,holdfast_io=debug", ONLINE));
     }
 
     #[test]
-    fn the_targets_of_earlier_releases_still_select_their_modules() {
-        let thread = "holdfast::table::thread";
-        for path in ["holdfast::actors::shard", thread, "holdfast::members"] {
+    fn the_short_targets_of_the_manual_select_their_modules() {
+        let (thread, dial) = ("holdfast_runtime::table::thread", "holdfast_runtime::peers::dial");
+        for path in ["holdfast_control::engine::shard", thread, ONLINE] {
             assert!(logs_debug("info,holdfast::actors=debug", path), "{path}");
         }
-        assert!(logs_debug("info,holdfast::actors::subscriber=debug", ONLINE));
-        assert!(!logs_debug("info,holdfast::actors::subscriber=debug", thread));
-        assert!(!logs_debug("holdfast::actors=debug,holdfast::table=warn", thread));
+        assert!(logs_debug("info,holdfast::peers=debug", dial));
+        assert!(!logs_debug("info,holdfast::actors=debug", dial));
+        assert!(!logs_debug("holdfast_runtime::table=warn,holdfast::actors=debug", thread));
     }
 
     /// Returns the log output of `work` at the level `info`.

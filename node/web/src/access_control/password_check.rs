@@ -23,8 +23,6 @@ use crate::login_and_link_keys::SignableClaim;
 use crate::server::Connection;
 use crate::{WebState, audit, credentials, now_unix_s};
 
-const LOG_TARGET: &str = "holdfast::web::guard";
-
 /// The cookie that proves an earlier login of a browser. It grants only a separate budget of failed logins.
 pub(crate) const BROWSER_COOKIE: &str = "holdfast_browser";
 
@@ -80,7 +78,7 @@ impl WebState {
         // Do not log an unknown name, because it may be a password typed into the wrong field.
         let operator = EscapedText(if attempt.has_account { name } else { "(unknown)" }.as_bytes());
         self.metrics().count(Counter::WebLoginsFailed);
-        throttled!(warn, target: LOG_TARGET, %operator, client = %connection.client, "a login to the console failed");
+        throttled!(warn, %operator, client = %connection.client, "a login to the console failed");
         Err(failure)
     }
 

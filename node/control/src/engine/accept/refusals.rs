@@ -18,8 +18,6 @@ use crate::engine::{
     ControlPlaneState, Output, ShardContext, ipsec_admission, l2tpv3_settings, trace_events,
 };
 
-const LOG_TARGET: &str = "holdfast::actors::accept";
-
 /// Refuses an SCCRQ from an address that no `[[lac]]` allows. It uses none of the admission budget, because these
 /// refusals have their own rate limit.
 pub(super) fn refuse_unknown_source(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
@@ -55,7 +53,7 @@ pub(super) fn report_refused(
     candidate: &ValidatedSccrq,
     why: &str,
 ) {
-    throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, "LAC refused: {}", why);
+    throttled!(of Some(from.ip()) => warn, %from, "LAC refused: {}", why);
     let reason = reason::of_refused_tunnel(Why::CallRefused, why);
     record_refusal(shared, from, &candidate.sccrq.host_name, Vec::new(), reason);
 }
@@ -85,13 +83,12 @@ pub(super) fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rej
     match rejection {
         SccrqRejection::Drop(why) => {
             metrics.count(Counter::ControlMalformed);
-            throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, why, "SCCRQ dropped");
+            throttled!(of Some(from.ip()) => warn, %from, why, "SCCRQ dropped");
         }
         SccrqRejection::NotAllowed { host_name, refusal } => {
             metrics.count(Counter::LacRefused);
             throttled!(
                 of Some(from.ip()) => warn,
-                target: LOG_TARGET,
                 %from,
                 host_name = %EscapedText(&host_name),
                 "unknown LAC refused: no [[lac]] section allows this host name and address; add a section \
@@ -121,7 +118,7 @@ pub(super) fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rej
                 }
                 _ => "",
             };
-            throttled!(of Some(from.ip()) => warn, target: LOG_TARGET, %from, result = holdfast_management::support::disconnect_reasons::describe_result_code(&refusal.result), "SCCRQ refused{remedy}");
+            throttled!(of Some(from.ip()) => warn, %from, result = holdfast_management::support::disconnect_reasons::describe_result_code(&refusal.result), "SCCRQ refused{remedy}");
             let reason =
                 reason::of_refused_tunnel(Why::Protocol, [&refusal.result.text, remedy.as_bytes()].concat());
             record_refusal(&shard.shared, from, b"", Vec::new(), reason);

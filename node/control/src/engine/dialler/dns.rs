@@ -10,8 +10,6 @@ use holdfast_telemetry::throttled;
 use super::endpoints;
 use crate::engine::{ControlPlaneState, Output, ShardContext};
 
-const LOG_TARGET: &str = "holdfast::actors::dialler::dns";
-
 /// The addresses of an endpoint, as far as they are known.
 #[derive(Debug, Default)]
 pub(crate) struct ResolvedAddresses {
@@ -69,7 +67,6 @@ pub fn handle_lookup(shared: &ControlPlaneState, host: &str, result: Result<Vec<
         if is_new {
             throttled!(
                 warn,
-                target: LOG_TARGET,
                 host,
                 %error,
                 "cannot resolve the DNS name of another LNS; check the name and this host's DNS servers"

@@ -27,8 +27,6 @@ pub(crate) use ipv4_address::release;
 pub(crate) use ipv4_address::{address_refused, allocation_request};
 use ipv4_address::{assign, horizon, reused_networks};
 
-const LOG_TARGET: &str = "holdfast::actors::subscriber";
-
 /// The message for a subscriber who gets no address, whatever the cause.
 pub(super) const NO_ADDRESS: &str = "No address available";
 
@@ -144,7 +142,7 @@ fn apply_policies(
         let _span = span();
         count(&unknown);
         let fallback = &granted.service.policy;
-        throttled!(warn, target: LOG_TARGET, user = %EscapedText(name), "the configuration has no [[policy]] or [[filter]] \
+        throttled!(warn, user = %EscapedText(name), "the configuration has no [[policy]] or [[filter]] \
             {unknown:?}; the subscriber gets the fallback policy {fallback:?}");
     }
     Ok(())

@@ -9,8 +9,6 @@ use holdfast_telemetry::throttled;
 
 use crate::engine::ControlPlaneState;
 
-const LOG_TARGET: &str = "holdfast::actors::attributes";
-
 /// Counts the attributes of one RADIUS packet that were not applied, and logs the new ones. `server` sent the
 /// packet about `user`.
 ///
@@ -30,12 +28,12 @@ pub fn report(shared: &ControlPlaneState, findings: &[AttributeResult<'_>], user
     let user = EscapedText(user);
     if let Some(what) = ignored.text() {
         // Not throttled, since it is not repeated. The table of counts bounds the number of these lines.
-        tracing::warn!(target: LOG_TARGET, %user, server, "RADIUS attributes ignored: {what}. Each attribute is logged once \
+        tracing::warn!(%user, server, "RADIUS attributes ignored: {what}. Each attribute is logged once \
             and counted in \"holdfast status\"; list it in [aaa] ignore_attributes to suppress this warning");
     }
     if let Some(what) = invalid.text() {
         shared.metrics.count(Counter::RadiusPassedOver);
-        throttled!(warn, target: LOG_TARGET, %user, server, "invalid RADIUS attributes ignored: {what}");
+        throttled!(warn, %user, server, "invalid RADIUS attributes ignored: {what}");
     }
 }
 

@@ -17,8 +17,6 @@ use tracing::span::EnteredSpan;
 use super::{authorization, shared_addresses};
 use crate::engine::ControlPlaneState;
 
-const LOG_TARGET: &str = "holdfast::actors::prefixes";
-
 /// The IPv6 prefixes that a login gets.
 #[derive(Debug, Default)]
 pub(crate) struct AssignedPrefixes {
@@ -45,7 +43,7 @@ pub(crate) fn assign(
         let _span = span();
         let (user, why) = (names::printable(claim.user), names::printable(why));
         shared.metrics.count(Counter::PrefixExhausted);
-        throttled!(of shared.lac(claim.session.0) => warn, target: LOG_TARGET, %user, "no IPv6 prefix: {why}");
+        throttled!(of shared.lac(claim.session.0) => warn, %user, "no IPv6 prefix: {why}");
     };
     for (purpose, assignment) in
         [(PrefixKind::Delegated, &profile.delegated_prefix), (PrefixKind::Link, &profile.link_prefix)]

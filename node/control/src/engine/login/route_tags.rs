@@ -10,8 +10,6 @@ use holdfast_telemetry::throttled;
 
 use crate::engine::ControlPlaneState;
 
-const LOG_TARGET: &str = "holdfast::engine::route_tags";
-
 /// Also removes the tags while the session table cannot store them. Earlier releases accept such logins too.
 pub(super) fn admit(shared: &ControlPlaneState, space: AddressSpace<'_>, profile: &mut SubscriberProfile) {
     let can_store = shared.table.published().version() >= ROUTE_TAGS_FROM;
@@ -27,7 +25,7 @@ pub(super) fn admit(shared: &ControlPlaneState, space: AddressSpace<'_>, profile
             continue;
         };
         shared.metrics.count(Counter::RouteTagsIgnored);
-        throttled!(info, target: LOG_TARGET, %net, tag, "a tagged route gets no BGP community, because {why}");
+        throttled!(info, %net, tag, "a tagged route gets no BGP community, because {why}");
     }
     profile.route_tags.retain(|_| can_store);
 }

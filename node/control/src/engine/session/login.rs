@@ -37,8 +37,6 @@ use crate::engine::login::{authentication, failed_logins, renegotiation};
 use crate::engine::trace_events::SessionEvent;
 use crate::engine::{ActorMessage, Output, sites};
 
-const LOG_TARGET: &str = "holdfast::actors::session::login";
-
 /// How often an open RADIUS request is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A call that ends after waiting this long for RADIUS, or for IPCP, is recorded as having failed there.
@@ -340,7 +338,6 @@ impl SessionEngine {
         self.shard.shared.metrics.count(Counter::RedialsHeld);
         throttled!(
             of self.shard.shared.lac(self.tunnel) => warn,
-            target: LOG_TARGET,
             user = %EscapedText(&request.name),
             calling = %EscapedText(&core.row().calling_number),
             "this subscriber line redials too often: authentication is delayed by {:.1} s; check the CPE, \

@@ -19,8 +19,6 @@ use super::SessionEngine;
 use crate::engine::quotas;
 use crate::engine::trace_events::SessionEvent;
 
-const LOG_TARGET: &str = "holdfast::actors::session";
-
 impl SessionEngine {
     /// Makes the quota of a new login in the same call count from the last Interim-Update. RADIUS has not deducted
     /// the traffic since then, so a subscriber could otherwise get it for free by renegotiating PPP.
@@ -138,7 +136,7 @@ impl SessionEngine {
 
     fn report_throttling(&mut self, row: &SessionRow, text: &str) {
         let _span = self.span();
-        tracing::info!(target: LOG_TARGET, user = %EscapedText(row.user().unwrap_or_default()), "{text}");
+        tracing::info!(user = %EscapedText(row.user().unwrap_or_default()), "{text}");
         self.trace(|| SessionEvent::Words(text.to_owned()));
     }
 }

@@ -39,8 +39,6 @@ use crate::engine::dialler::TargetLns;
 use crate::engine::lcp_terminate;
 use crate::engine::trace_events::SessionEvent;
 
-const LOG_TARGET: &str = "holdfast::actors::session::onward";
-
 /// The name, settings and proxy AVPs of a switched session's subscriber.
 #[derive(Debug, Default)]
 pub(super) struct SwitchedSubscriber {
@@ -387,7 +385,6 @@ impl SessionEngine {
         }
         throttled!(
             of shared.lac(self.tunnel) => warn,
-            target: LOG_TARGET,
             user = %EscapedText(passed.user()),
             forward = target.name,
             endpoint = %target,
@@ -421,7 +418,6 @@ impl SessionEngine {
             return;
         };
         tracing::info!(
-            target: LOG_TARGET,
             tunnel = %self.tunnel,
             session = %self.id,
             user = %EscapedText(&passed.subscriber.user),

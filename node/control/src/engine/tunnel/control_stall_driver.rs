@@ -7,7 +7,7 @@ use holdfast_protocol::{SessionId, SessionIds};
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
-use super::{LOG_TARGET, TunnelEngine};
+use super::TunnelEngine;
 use crate::engine::ControlPlaneState;
 
 /// How many subscribers get an echo request with each retransmission. One reply is enough.
@@ -29,7 +29,6 @@ impl TunnelEngine {
             shared.metrics.count(Counter::TunnelsStalled);
             throttled!(
                 of shared.lac(tunnel) => warn,
-                target: LOG_TARGET,
                 profile = self.profile,
                 "the peer sends data but acknowledges no control message: keeping the tunnel for up to \
                  [l2tp] stall_timeout; new calls fail meanwhile"

@@ -16,8 +16,6 @@ use holdfast_telemetry::{names, throttled};
 use super::TunnelEngine;
 use crate::engine::{accept, dialler, l2tpv3_settings, trace_events};
 
-const LOG_TARGET: &str = "holdfast::actors::tunnel::report";
-
 impl TunnelEngine {
     /// The table has rejected one session's part of a change. That session starts over or is cleared, and the others
     /// continue.
@@ -26,7 +24,6 @@ impl TunnelEngine {
         self.shard.shared.metrics.count(Counter::SessionsRefused);
         throttled!(
             of self.shard.shared.lac(self.id) => warn,
-            target: LOG_TARGET,
             session = %refused.session,
             user = %EscapedText(&refused.user),
             "the session table rejected a change to a subscriber's session: {}",
@@ -54,7 +51,6 @@ impl TunnelEngine {
                 metrics.count(Counter::TunnelSecretWrong);
                 throttled!(
                     of self.shard.shared.lac(self.id) => warn,
-                    target: LOG_TARGET,
                     profile = self.profile,
                     "wrong tunnel secret: the LAC's challenge response is incorrect; configure the same \
                      secret on the LAC and in its [[lac]] section"
@@ -64,7 +60,6 @@ impl TunnelEngine {
             CloseReason::Peer(Some(result)) if result.result == stop_result::NOT_AUTHORIZED => {
                 throttled!(
                     of self.shard.shared.lac(self.id) => warn,
-                    target: LOG_TARGET,
                     profile = self.profile,
                     "the LAC does not authorize us: configure the same secret on the LAC and in its \
                      [[lac]] section"
@@ -74,7 +69,7 @@ impl TunnelEngine {
             }
             CloseReason::Local(_) | CloseReason::Peer(_) | CloseReason::TieLost => {}
         }
-        throttled!(of self.shard.shared.lac(self.id) => info, target: LOG_TARGET, profile = self.profile, reason = disconnect_reasons::describe_tunnel_close(reason), "tunnel closed");
+        throttled!(of self.shard.shared.lac(self.id) => info, profile = self.profile, reason = disconnect_reasons::describe_tunnel_close(reason), "tunnel closed");
     }
 
     pub(super) fn on_circuit_up(&self, session: holdfast_protocol::SessionId) {
@@ -82,7 +77,7 @@ impl TunnelEngine {
         self.shard.shared.metrics.count(Counter::SessionsOpened);
         let facts = self.shard.shared.directory.session(self.id, session);
         if let Some(circuit) = facts.and_then(|facts| facts.row.ethernet()) {
-            tracing::info!(target: LOG_TARGET, pseudowire = circuit.name, "pseudowire is up");
+            tracing::info!(pseudowire = circuit.name, "pseudowire is up");
         }
     }
 
@@ -97,7 +92,7 @@ impl TunnelEngine {
         let [user, calling] = [&reason.user, &call.calling_number]
             .map(|name| (!name.is_empty()).then(|| tracing::field::display(EscapedText(name))));
         let why = names::escape_for_display(&reason.detail);
-        throttled!(of self.shard.shared.lac(self.id) => warn, target: LOG_TARGET, profile = self.profile, why, user, calling, "call refused");
+        throttled!(of self.shard.shared.lac(self.id) => warn, profile = self.profile, why, user, calling, "call refused");
     }
 
     pub(super) fn trace(&self, inbound: bool, datagram: &[u8]) {

@@ -26,8 +26,6 @@ use crate::engine::pseudowires::ConfiguredPseudowirePolicy;
 use crate::engine::shard::reclaim_tunnel;
 use crate::engine::{TimerKey, accept, dialler, sites};
 
-const LOG_TARGET: &str = "holdfast::actors::tunnel::restore";
-
 /// How often a tunnel without a core repeats its request for a new generation, the fencing token that the
 /// table requires with each change.
 const RETRY: Duration = Duration::from_secs(1);
@@ -91,7 +89,7 @@ impl TunnelEngine {
         let (Some(peer), local) =
             (row.peer.as_ref().and_then(|a| a.to_std()), row.local.as_ref().and_then(|a| a.to_std()))
         else {
-            tracing::error!(target: LOG_TARGET, tunnel = %self.id, "cannot start the tunnel actor: the tunnel's row in the \
+            tracing::error!(tunnel = %self.id, "cannot start the tunnel actor: the tunnel's row in the \
                 session table has no peer address");
             return;
         };

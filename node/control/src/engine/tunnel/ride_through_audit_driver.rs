@@ -19,8 +19,6 @@ use holdfast_telemetry::throttled;
 use super::TunnelEngine;
 use crate::engine::{ControlPlaneState, session};
 
-const LOG_TARGET: &str = "holdfast::actors::tunnel::audit";
-
 impl TunnelEngine {
     /// The latest period in which a member without a quorum may have acknowledged and discarded control
     /// messages (ride-through); `None` if no member can do that.
@@ -48,7 +46,6 @@ impl TunnelEngine {
         self.shard.shared.metrics.count(Counter::TunnelsResynchronized);
         throttled!(
             info,
-            target: LOG_TARGET,
             messages,
             "tunnel resynchronized: skipped the control messages that a node without a quorum had discarded"
         );

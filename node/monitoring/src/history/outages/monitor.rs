@@ -37,8 +37,6 @@ use super::{census, text};
 use crate::history::CallRecord;
 use crate::timeline::{self, Timeline};
 
-const LOG_TARGET: &str = "holdfast::outages";
-
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The end of a problem is sent in each round for this many seconds, and then once in this many rounds.
 const ENDED_REPEAT: u64 = 30;
@@ -87,7 +85,7 @@ impl OutageMonitor {
         let path = common.config.load().node.data_dir.join(FILE);
         let stored = StoredProblems::read(&path).unwrap_or_else(|error| {
             common.metrics.count(Counter::ProblemsDropped);
-            tracing::warn!(target: LOG_TARGET, file = %path.display(), %error, "cannot read the stored problems; check \"holdfast lacs\" for outages from before this start");
+            tracing::warn!(file = %path.display(), %error, "cannot read the stored problems; check \"holdfast lacs\" for outages from before this start");
             StoredProblems::default()
         });
         let StoredProblems { outages, ended, held, lacs } = stored.clone();
@@ -270,7 +268,7 @@ impl OutageMonitor {
             Ok(()) => *written = stored,
             Err(error) => {
                 self.common.metrics.count(Counter::ProblemsDropped);
-                throttled!(warn, target: LOG_TARGET, file = %self.path.display(), %error, "cannot store the current problems, so a restart would lose them; check the disk");
+                throttled!(warn, file = %self.path.display(), %error, "cannot store the current problems, so a restart would lose them; check the disk");
             }
         }
     }
@@ -342,10 +340,10 @@ impl OutageMonitor {
         let before = std::mem::replace(&mut *self.outages.lock(), outages.clone());
         let mut before: BTreeSet<_> = before.iter().map(Condition::identity).collect();
         for new in outages.iter().filter(|it| !before.remove(&it.identity())) {
-            tracing::warn!(target: LOG_TARGET, code = new.code, "outage: {}", new.text);
+            tracing::warn!(code = new.code, "outage: {}", new.text);
         }
         for (_, code, subject) in before {
-            tracing::info!(target: LOG_TARGET, code, subject = names::printable(&subject), "an outage is over, or was dismissed");
+            tracing::info!(code, subject = names::printable(&subject), "an outage is over, or was dismissed");
         }
     }
 

@@ -13,8 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use super::countdown::FinalizationCountdown;
 
-const LOG_TARGET: &str = "holdfast::operator::finalization::stored";
-
 const FILE: &str = "finalization";
 
 /// The content of the file, as JSON.
@@ -53,7 +51,7 @@ impl StoredCountdown {
     pub(super) fn write(&self, directory: &Path) {
         let file = directory.join(FILE);
         if let Err(error) = self.replace(&file) {
-            holdfast_telemetry::throttled!(warn, target: LOG_TARGET, file = %file.display(), %error, "cannot store the countdown of auto_finalize; a restart will lengthen it");
+            holdfast_telemetry::throttled!(warn, file = %file.display(), %error, "cannot store the countdown of auto_finalize; a restart will lengthen it");
         }
     }
 

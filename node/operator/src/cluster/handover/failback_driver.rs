@@ -16,8 +16,6 @@ use holdfast_runtime::members::failback_timing::{NodeState, RebalanceScope, Tunn
 
 use crate::cluster::drain_and_rebalance::{move_first_share, move_groups};
 
-const LOG_TARGET: &str = "holdfast::operator::handover::comeback";
-
 /// Takes this node's initial share of the groups, and takes it back after each recovery. Spawn it as a task.
 pub(crate) async fn run(shared: Arc<NodeHandles>, progress: Arc<ThreadProgressRegistry>) {
     let Some(members) = &shared.members else { return };
@@ -43,21 +41,18 @@ async fn reclaim_share(
             continue;
         }
         match (among, moved) {
-            (RebalanceScope::AllMembers, Ok(groups)) => tracing::info!(
-                target: LOG_TARGET,
-                groups,
-                "this node has taken over its share of the tunnel groups"
-            ),
+            (RebalanceScope::AllMembers, Ok(groups)) => {
+                tracing::info!(groups, "this node has taken over its share of the tunnel groups")
+            }
             (RebalanceScope::FitMembers, Ok(groups)) => tracing::info!(
-                target: LOG_TARGET,
                 groups,
                 "this node has recovered and has taken its share of the tunnel groups back"
             ),
             (RebalanceScope::AllMembers, Err(error)) => {
-                tracing::debug!(target: LOG_TARGET, "this node cannot take its share yet: {error}")
+                tracing::debug!("this node cannot take its share yet: {error}")
             }
             (RebalanceScope::FitMembers, Err(error)) => {
-                tracing::debug!(target: LOG_TARGET, "this node cannot take its tunnel groups back yet: {error}")
+                tracing::debug!("this node cannot take its tunnel groups back yet: {error}")
             }
         }
     }

@@ -17,8 +17,6 @@ use tokio::time::sleep;
 
 use crate::cluster::handover::failback_driver::{move_share, next_request};
 
-const LOG_TARGET: &str = "holdfast::operator::turns";
-
 /// With `[cluster] automatic`, a node that returns after an unplanned stop waits this long before it takes
 /// its share, so that a flapping node causes no disruption.
 const STABILITY_DELAY: Duration = Duration::from_secs(60);
@@ -64,7 +62,6 @@ pub fn expect_share(data_dir: &Path) {
 fn create_marker(data_dir: &Path, name: &str, remedy: &str) {
     if let Err(error) = fs::write(data_dir.join(name), "") {
         tracing::warn!(
-            target: LOG_TARGET,
             "cannot write the restart marker file, so this node may need \"holdfast cluster {remedy}\" after \
              it restarts: {error}"
         );
@@ -115,10 +112,10 @@ async fn take_share_as(shared: &NodeHandles, members: &Members, is_new: bool) {
         }
         match moved {
             Ok(groups) => {
-                tracing::info!(target: LOG_TARGET, groups, "this node has taken over its share of the tunnel groups")
+                tracing::info!(groups, "this node has taken over its share of the tunnel groups")
             }
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, "this node could not take over its share of the tunnel groups: {error}");
+                tracing::warn!("this node could not take over its share of the tunnel groups: {error}");
             }
         }
     }

@@ -16,7 +16,7 @@ use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use tokio::time::{Instant, sleep};
 
-use super::{LOG_TARGET, MatchedSession, POLL_INTERVAL, RequestError};
+use super::{MatchedSession, POLL_INTERVAL, RequestError};
 
 /// How often the request is resent to the session's owner.
 const RESEND_INTERVAL: Duration = Duration::from_millis(500);
@@ -104,5 +104,5 @@ fn log((tunnel, session): SessionIds, row: &SessionRow, end: bool) {
         true => ("ended", "Disconnect-Request"),
         false => ("changed", "CoA-Request"),
     };
-    tracing::info!(target: LOG_TARGET, %tunnel, %session, %user, "session {what} by a RADIUS {request}");
+    tracing::info!(%tunnel, %session, %user, "session {what} by a RADIUS {request}");
 }

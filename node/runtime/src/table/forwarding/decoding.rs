@@ -11,8 +11,6 @@ use holdfast_telemetry::throttled;
 use super::ForwardingUpdater;
 use crate::table::indexes::undecodable::RowId;
 
-const LOG_TARGET: &str = "holdfast::table::forwarding::decoding";
-
 impl ForwardingUpdater {
     /// How many undecodable rows were found since the last call.
     pub(crate) fn take_undecodable(&mut self) -> u64 {
@@ -80,9 +78,9 @@ impl ForwardingUpdater {
 fn log((tunnel, session): RowId, what: Undecodable) {
     let session = session.map(SessionId::get);
     if what.prevents_service() {
-        throttled!(error, target: LOG_TARGET, %tunnel, session, %what, "cannot decode a row of the session table, so this node does \
+        throttled!(error, %tunnel, session, %what, "cannot decode a row of the session table, so this node does \
             not serve it; upgrade this node if another member runs a newer release, or else disconnect the session");
     } else {
-        throttled!(warn, target: LOG_TARGET, %tunnel, session, %what, "ignoring an invalid optional extension in the session table");
+        throttled!(warn, %tunnel, session, %what, "ignoring an invalid optional extension in the session table");
     }
 }

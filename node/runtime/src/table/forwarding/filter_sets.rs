@@ -12,8 +12,6 @@ use holdfast_dataplane::table::NO_FILTERS;
 use holdfast_telemetry::metrics::{Limit, Metrics};
 use holdfast_telemetry::throttled;
 
-const LOG_TARGET: &str = "holdfast::table::filter_sets";
-
 /// Maximum distinct combinations of filters and rules in use. All packets of a session with a further
 /// combination are dropped.
 pub(crate) const COMBINATIONS_MAX: u16 = u16::MAX - 1;
@@ -136,7 +134,6 @@ impl FilterCombinations {
             self.metrics.hit(Limit::FilterCombinations);
             throttled!(
                 error,
-                target: LOG_TARGET,
                 filters = combination.filters.join(", "),
                 rules = combination.rules.len(),
                 "the limit of {COMBINATIONS_MAX} filter combinations is reached: all packets of sessions \
@@ -174,7 +171,6 @@ impl FilterCombinations {
         let set = set.unwrap_or_else(|unknown| {
             throttled!(
                 error,
-                target: LOG_TARGET,
                 filter = unknown,
                 "sessions have a filter that is not in the configuration: all their packets are dropped"
             );

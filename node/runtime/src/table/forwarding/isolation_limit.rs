@@ -9,8 +9,6 @@ use holdfast_telemetry::metrics::{Limit, Metrics};
 
 use crate::members::Members;
 
-const LOG_TARGET: &str = "holdfast::table::isolation";
-
 /// How long after it was last in sync with the leader a node still reports addresses as unassigned. This is a
 /// few heartbeat intervals.
 const UNASSIGNED_VALIDITY: Duration = Duration::from_millis(500);
@@ -55,7 +53,6 @@ impl IsolationMonitor {
         if cut_off {
             self.metrics.hit(Limit::Isolation);
             tracing::error!(
-                target: LOG_TARGET,
                 limit_s,
                 "this node has not followed the cluster (has been out of sync with the leader) for longer \
                  than [cluster] isolation_limit and has stopped forwarding subscriber traffic, because its \
@@ -63,7 +60,7 @@ impl IsolationMonitor {
                  members (\"holdfast cluster status\"), and forwarding resumes automatically"
             );
         } else {
-            tracing::info!(target: LOG_TARGET, "this node is in sync with the leader again and forwards subscriber traffic");
+            tracing::info!("this node is in sync with the leader again and forwards subscriber traffic");
         }
     }
 }

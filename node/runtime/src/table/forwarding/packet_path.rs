@@ -14,8 +14,6 @@ use self::loader::BulkLoader;
 use super::path_mtu_lookup::PathMtuLookup;
 use crate::table::indexes::directory::TunnelIndexEntry;
 
-const LOG_TARGET: &str = "holdfast::table::packet_path";
-
 /// The data plane, as [`super::ForwardingUpdater`] sees it.
 pub trait DataplaneControl: Debug + Send {
     /// The number of packet threads.
@@ -95,7 +93,7 @@ fn apply(dataplane: &Dataplane, update: TableUpdate) {
     let is_session = matches!(update, TableUpdate::Session(_));
     // The packet threads end only with the node.
     if dataplane.update(update).is_err() {
-        tracing::debug!(target: LOG_TARGET, "the packet threads have exited");
+        tracing::debug!("the packet threads have exited");
     }
     if is_session {
         dataplane.tap().note_change();

@@ -23,8 +23,6 @@ use crate::members::{Failover, Members, PeerNotification};
 use crate::peers::StoredMembership;
 use crate::table::forwarding::isolation_limit::IsolationMonitor;
 
-const LOG_TARGET: &str = "holdfast::table::detector";
-
 /// The state of this process that it reports to the other members.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalStatus {
@@ -114,7 +112,7 @@ impl FailureDetector {
         let (is_witness, unwilling) =
             (self.members.is_witness(self.node), || self.members.unwilling_leaders());
         if let Some(to) = self.core.step_down_if_witness(replica, is_witness, unwilling) {
-            tracing::info!(target: LOG_TARGET, to = to.get(), "this node is a witness; transferring leadership");
+            tracing::info!(to = to.get(), "this node is a witness; transferring leadership");
         }
     }
 
@@ -160,7 +158,7 @@ impl FailureDetector {
         }
         if let Some(next) = next_leader {
             let why = if replica.reserve_in_use() { "the disk is full" } else { "this node is stalling" };
-            tracing::warn!(target: LOG_TARGET, to = next.get(), "{why}; transferring leadership to another node");
+            tracing::warn!(to = next.get(), "{why}; transferring leadership to another node");
         }
         FailureDetectorOutput {
             assigns: assigns.into_iter().map(|(assign, _)| assign).collect(),
@@ -176,7 +174,6 @@ impl FailureDetector {
         let successors: Vec<NodeId> = NodeId::each(assign.alive.iter().copied());
         self.metrics.count(Counter::Takeovers);
         tracing::warn!(
-            target: LOG_TARGET,
             node = from.get(),
             to = %crate::table::format_node_ids(&successors),
             "the groups of a node that {why} are reassigned to other nodes (failover)"
@@ -206,10 +203,10 @@ impl FailureDetector {
             match output {
                 liveness::Output::Send { to, octets } => self.members.peers.send_probe(to, octets),
                 liveness::Output::Down(node) => {
-                    tracing::warn!(target: LOG_TARGET, node = node.get(), "a member is unresponsive")
+                    tracing::warn!(node = node.get(), "a member is unresponsive")
                 }
                 liveness::Output::Back(node) => {
-                    tracing::info!(target: LOG_TARGET, node = node.get(), "a member is responding")
+                    tracing::info!(node = node.get(), "a member is responding")
                 }
                 liveness::Output::LacksQuorum(no_quorum) => {
                     self.members.lacks_quorum.store(no_quorum, Relaxed);
@@ -241,7 +238,7 @@ impl FailureDetector {
         if seen.timing.timers.timeout() != self.members.timing().timers.timeout() {
             self.metrics.count(Counter::TimeoutChanges);
             let timeout_ms = seen.timing.timers.timeout().as_millis() as u64;
-            tracing::info!(target: LOG_TARGET, timeout_ms, "the failure timeout of the cluster has changed");
+            tracing::info!(timeout_ms, "the failure timeout of the cluster has changed");
         }
         store_if_changed(&self.members.timing, seen.timing);
     }
@@ -266,11 +263,10 @@ fn store_if_changed<T: PartialEq>(known: &ArcSwap<T>, now: T) {
 fn log_quorum_change(no_quorum: bool) {
     if no_quorum {
         tracing::error!(
-            target: LOG_TARGET,
             "there is no quorum of the cluster: established sessions continue, but no tunnel or session can \
              be set up or closed"
         );
     } else {
-        tracing::info!(target: LOG_TARGET, "the cluster has a quorum again");
+        tracing::info!("the cluster has a quorum again");
     }
 }

@@ -27,8 +27,6 @@ use crate::peers::{Frame, Hello, PeerEventHandler, TcpForwardedPacket};
 use crate::table::TableHandle;
 use crate::table::ended_calls::HistoryEvent;
 
-const LOG_TARGET: &str = "holdfast::table::incoming";
-
 /// Dispatches the messages of other members. It runs on the peers thread, and must not block.
 #[derive(Debug)]
 pub struct PeerDispatcher {
@@ -66,7 +64,11 @@ impl PeerDispatcher {
         let kind = classify(message);
         if kind.and_then(|kind| self.dispatch(from, kind, message)).is_none() {
             self.metrics.count(Counter::MemberMessagesIgnored);
-            tracing::debug!(target: LOG_TARGET, from = from.get(), ?kind, "ignoring an unknown command from a member with a newer version");
+            tracing::debug!(
+                from = from.get(),
+                ?kind,
+                "ignoring an unknown command from a member with a newer version"
+            );
         }
     }
 
@@ -106,7 +108,7 @@ impl PeerDispatcher {
     fn on_totals(&self, from: NodeId, report: &[u8]) {
         let exchange = &self.peer_state.counters.exchange;
         let Some(taken) = exchange.handle_totals(clock::since_boot(), from, report) else {
-            return tracing::debug!(target: LOG_TARGET, from = from.get(), "ignoring a malformed traffic report");
+            return tracing::debug!(from = from.get(), "ignoring a malformed traffic report");
         };
         self.metrics.add(Counter::ReportsRefused, taken.refused);
         if !taken.clock.is_zero() {
@@ -133,11 +135,7 @@ impl PeerDispatcher {
             pending_handovers::HandoverMessage::Drained => self.peer_state.handle_drain(),
             pending_handovers::HandoverMessage::HandOver(message) => {
                 if !self.peer_state.handovers.push(message) {
-                    tracing::warn!(
-                        target: LOG_TARGET,
-                        from = from.get(),
-                        "too many pending handover requests; ignoring one"
-                    );
+                    tracing::warn!(from = from.get(), "too many pending handover requests; ignoring one");
                 }
             }
         }
@@ -203,12 +201,7 @@ impl PeerEventHandler for PeerDispatcher {
         self.peer_state.handle_connected(node, hello.boot);
         self.peer_state.counters.exchange.resynchronize(node);
         self.peer_state.peer_connected.store(true, Relaxed);
-        tracing::info!(
-            target: LOG_TARGET,
-            node = node.get(),
-            program = hello.program,
-            "connected to a member"
-        );
+        tracing::info!(node = node.get(), program = hello.program, "connected to a member");
         self.peer_state.consistency.hello(node, &hello);
     }
 
@@ -224,7 +217,7 @@ impl PeerEventHandler for PeerDispatcher {
                 self.table.from_peer(PeerNotification::Gone(node));
             }
         } else {
-            tracing::info!(target: LOG_TARGET, node = node.get(), "disconnected from a member");
+            tracing::info!(node = node.get(), "disconnected from a member");
         }
     }
 }

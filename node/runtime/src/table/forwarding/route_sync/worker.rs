@@ -23,8 +23,6 @@ use crate::table::forwarding::ipsec_transport_node::HOLDER_GROUP;
 use crate::table::indexes::directory::TunnelSessionIndex;
 use crate::vrfs::VrfMonitor;
 
-const LOG_TARGET: &str = "holdfast::table::reach::routes";
-
 /// How often the thread checks whether a link has been restored.
 const LINK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// With more routes than this, the routers need tenths of a second to follow a failover.
@@ -58,7 +56,6 @@ pub(super) fn run(
             presence.set_tagged_networks(networks, new_offsets);
             if outside.networks() > RECOMMENDED_ROUTES_MAX && !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     "more than {RECOMMENDED_ROUTES_MAX} fixed networks are announced one by one, which slows down a failover \
                      in the routers; list their blocks in [login] fixed_blocks"
                 );
