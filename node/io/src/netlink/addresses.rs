@@ -3,11 +3,15 @@
 use std::io;
 
 use ipnet::{IpNet, Ipv4Net};
+use netlink_packet_core::ParseableParametrized;
+use netlink_packet_route::RouteNetlinkMessage::GetAddress;
+use netlink_packet_route::address::{AddressAttribute, AddressHeader, AddressMessage};
+use netlink_packet_route::{AddressFamily, AddressScope};
 
-use super::route_lookup::{attribute, parse_address, parse_u32};
-use super::{Netlink, NetlinkRequest};
+use super::Netlink;
+use super::message::decode;
 
-/// `struct ifaddrmsg` in bytes: family, prefix length, flags, scope, interface index.
+/// Size of `struct ifaddrmsg` in bytes.
 const ADDRESS_HEADER: usize = 8;
 
 /// An address of an interface.
@@ -26,26 +30,17 @@ impl Netlink {
     /// # Errors
     /// The netlink request failed or timed out.
     pub fn ipv4_addresses(&mut self) -> io::Result<Vec<InterfaceAddress>> {
-        let mut question = NetlinkRequest::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
-        question.push_bytes(&[libc::AF_INET as u8, 0, 0, 0, 0, 0, 0, 0]);
-        let mut addresses = Vec::new();
-        self.request_dump(question, |_, message| addresses.extend(parse_interface_address(message)))?;
-        Ok(addresses)
+        let mut question = AddressMessage::default();
+        question.header.family = AddressFamily::Inet;
+        self.list(GetAddress(question), |message| match parse_address(message)? {
+            (interface, IpNet::V4(net)) => Some(InterfaceAddress { interface, net }),
+            (_, IpNet::V6(_)) => None,
+        })
     }
 
     /// Lists the addresses of both families, each with the index of its interface.
     pub(crate) fn all_addresses(&mut self) -> io::Result<Vec<(u32, IpNet)>> {
-        let mut question = NetlinkRequest::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
-        question.push_bytes(&[0; ADDRESS_HEADER]);
-        let parse = |message: &[u8]| {
-            let (head, attributes) = message.split_at_checked(ADDRESS_HEADER)?;
-            let address =
-                attribute(attributes, libc::IFA_LOCAL).or(attribute(attributes, libc::IFA_ADDRESS))?;
-            Some((parse_u32(&head[4..])?, IpNet::new(parse_address(address)?, head[1]).ok()?))
-        };
-        let mut addresses = Vec::new();
-        self.request_dump(question, |_, message| addresses.extend(parse(message)))?;
-        Ok(addresses)
+        self.list(GetAddress(AddressMessage::default()), parse_address)
     }
 
     /// The indexes of the interfaces that have an address of either family, other than a link-local one.
@@ -53,22 +48,23 @@ impl Netlink {
     /// # Errors
     /// The kernel did not answer.
     pub fn addressed_interfaces(&mut self) -> io::Result<Vec<u32>> {
-        let mut question = NetlinkRequest::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
-        question.push_bytes(&[0; ADDRESS_HEADER]);
-        let mut interfaces = Vec::new();
-        self.request_dump(question, |_, message| {
-            let head = message.first_chunk::<ADDRESS_HEADER>().filter(|head| head[3] != libc::RT_SCOPE_LINK);
-            interfaces.extend(head.and_then(|head| parse_u32(&head[4..])));
-        })?;
-        Ok(interfaces)
+        self.list(GetAddress(AddressMessage::default()), |message| {
+            let header = AddressHeader::parse(message).ok()?;
+            (header.scope != AddressScope::Link).then_some(header.index)
+        })
     }
 }
 
-fn parse_interface_address(message: &[u8]) -> Option<InterfaceAddress> {
-    let (head, attributes) = message.split_at_checked(ADDRESS_HEADER)?;
-    let address: [u8; 4] = attribute(attributes, libc::IFA_LOCAL)?.try_into().ok()?;
-    Some(InterfaceAddress {
-        interface: parse_u32(&head[4..])?,
-        net: Ipv4Net::new(address.into(), head[1]).ok()?,
-    })
+fn parse_address(message: &[u8]) -> Option<(u32, IpNet)> {
+    let header = AddressHeader::parse(message).ok()?;
+    let mut own = None;
+    for it in decode(&message[ADDRESS_HEADER..], |it| AddressAttribute::parse_with_param(it, header.family)) {
+        match it {
+            AddressAttribute::Local(address) => own = Some(address),
+            // Beside a local address, this is the address of the peer.
+            AddressAttribute::Address(address) => own = own.or(Some(address)),
+            _ => {}
+        }
+    }
+    Some((header.index, IpNet::new(own?, header.prefix_len).ok()?))
 }

@@ -2,9 +2,9 @@
 
 use std::{fmt, fs, io};
 
+use super::message::parse_c_string;
 use super::notrack::table_name;
-use super::route_lookup::attribute;
-use super::{Netlink, NetlinkRequest, port_guard};
+use super::{Netlink, NetlinkRequest, attribute, port_guard};
 
 /// Constants from nfnetlink.h, nf_tables.h and nfnetlink_hook.h that libc lacks.
 const GET_CHAINS: u16 = 10 << 8 | 4;
@@ -64,18 +64,13 @@ impl Netlink {
     /// EPERM without CAP_NET_ADMIN.
     pub(crate) fn find_firewall(&mut self, tun: &str) -> io::Result<Option<HostFirewall>> {
         let own = [table_name(tun), port_guard::table_name(tun)];
-        let mut found = None;
-        let result = self.request_dump(netfilter_dump_request(libc::AF_UNSPEC, GET_CHAINS), |_, message| {
-            found = found
-                .take()
-                .or_else(|| parse_filtering_chain(message).filter(|(table, _)| !own.contains(table)));
-        });
-        match result {
+        let question = netfilter_dump_request(libc::AF_UNSPEC, GET_CHAINS);
+        let chains = match self.request_dump(&question, parse_filtering_chain) {
             // The kernel has no nf_tables.
-            Err(error) if is_unsupported(&error) => {}
+            Err(error) if is_unsupported(&error) => Vec::new(),
             outcome => outcome?,
-        }
-        match found {
+        };
+        match chains.into_iter().find(|(table, _)| !own.contains(table)) {
             Some((table, chain)) => Ok(Some(HostFirewall::Chain(table, chain))),
             None => self.find_legacy_iptables(),
         }
@@ -88,18 +83,13 @@ impl Netlink {
             for hook in [PREROUTING, FORWARD, POSTROUTING] {
                 let mut question = netfilter_dump_request(family, GET_HOOKS);
                 question.attribute(HOOK_NUMBER, &hook.to_be_bytes());
-                let result = self.request_dump(question, |_, message| {
-                    let function = message
-                        .get(MESSAGE_HEADER..)
-                        .and_then(|attributes| attribute(attributes, HOOK_FUNCTION));
-                    exists |= function.is_some_and(|function| {
-                        let name = function.strip_suffix(&[0]).unwrap_or(function);
-                        LEGACY_HOOK_FUNCTIONS.contains(&name)
-                    });
+                let result = self.request_dump(&question, |message| {
+                    let function = attribute(message.get(MESSAGE_HEADER..)?, HOOK_FUNCTION)?;
+                    Some(LEGACY_HOOK_FUNCTIONS.contains(&function.strip_suffix(&[0]).unwrap_or(function)))
                 });
                 match result {
                     Err(error) if is_unsupported(&error) => return Ok(find_legacy_tables_in_proc()),
-                    outcome => outcome?,
+                    outcome => exists |= outcome?.contains(&true),
                 }
             }
         }
@@ -147,11 +137,7 @@ fn parse_filtering_chain(message: &[u8]) -> Option<(String, String)> {
         let value = attribute(attributes, kind)?;
         Some(u32::from_be_bytes(value.try_into().ok()?))
     };
-    let text = |kind: u16| {
-        let value = attribute(attributes, kind)?;
-        let value = value.strip_suffix(&[0]).unwrap_or(value);
-        Some(String::from_utf8_lossy(value).into_owned())
-    };
+    let text = |kind: u16| attribute(attributes, kind).map(parse_c_string);
     let hook = number(attribute(attributes, CHAIN_HOOK)?, 1)?;
     let is_passed = match family {
         libc::NFPROTO_INET | libc::NFPROTO_IPV4 | libc::NFPROTO_IPV6 => {
@@ -169,18 +155,19 @@ fn parse_filtering_chain(message: &[u8]) -> Option<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::netlink::attributes;
 
     /// Builds the message for chain `c` of table `t`.
     fn chain(family: i32, hook: u32, policy: u32, uses: u32) -> Vec<u8> {
-        let mut hook_attrs = NetlinkRequest(Vec::new());
-        hook_attrs.attribute(1, &hook.to_be_bytes());
-        let mut message = NetlinkRequest(vec![family as u8, 0, 0, 0]);
-        message.attribute(CHAIN_TABLE, b"t\0");
-        message.attribute(CHAIN_NAME, b"c\0");
-        message.attribute(CHAIN_HOOK, &hook_attrs.0);
-        message.attribute(CHAIN_POLICY, &policy.to_be_bytes());
-        message.attribute(CHAIN_USES, &uses.to_be_bytes());
-        message.0
+        let word = |value: u32| value.to_be_bytes().to_vec();
+        let attributes = attributes(&[
+            (CHAIN_TABLE, b"t\0".to_vec()),
+            (CHAIN_NAME, b"c\0".to_vec()),
+            (CHAIN_HOOK, attributes(&[(1, word(hook))])),
+            (CHAIN_POLICY, word(policy)),
+            (CHAIN_USES, word(uses)),
+        ]);
+        [vec![family as u8, 0, 0, 0], attributes].concat()
     }
 
     #[test]

@@ -4,17 +4,14 @@
 //! The offsets are those of the structures in `linux/xfrm.h` on 64-bit systems. Keys are never copied out of
 //! a reply.
 
-use std::io::{self, Read};
+use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use nix::sys::socket::{NetlinkAddr, bind};
 
-use super::dump::{MAX_REPLY_LEN, Messages};
-use super::route_lookup::{attribute, parse_u32};
-use super::{HEADER, Netlink, NetlinkRequest, family};
+use super::message::{attribute, messages, parse_u32};
+use super::{Netlink, NetlinkRequest, family};
 
 const DELETE_SA: u16 = 0x11;
 const GET_SA: u16 = 0x12;
@@ -227,12 +224,12 @@ impl Netlink {
     /// Lists all IPsec policies. This and the following functions need a `NETLINK_XFRM` socket and
     /// `CAP_NET_ADMIN`.
     pub(crate) fn ipsec_policies(&mut self) -> io::Result<Vec<Policy>> {
-        self.dump(GET_POLICY, Policy::parse)
+        self.request_dump(&NetlinkRequest::new(GET_POLICY, libc::NLM_F_DUMP), Policy::parse)
     }
 
     /// Lists the transport-mode SAs that encrypt.
     pub(crate) fn ipsec_states(&mut self) -> io::Result<Vec<XfrmState>> {
-        self.dump(GET_SA, XfrmState::parse)
+        self.request_dump(&NetlinkRequest::new(GET_SA, libc::NLM_F_DUMP), XfrmState::parse)
     }
 
     /// Installs a policy from [`Policy::guard`]. Succeeds if the policy already exists.
@@ -242,7 +239,7 @@ impl Netlink {
         write_ip(&mut info[16..], source.addr());
         info[36..38].copy_from_slice(&port.to_be_bytes());
         info[38..40].fill(0xff);
-        info[40..42].copy_from_slice(&u16::from(family(source.addr())).to_ne_bytes());
+        info[40..42].copy_from_slice(&u16::from(u8::from(family(source.addr()))).to_ne_bytes());
         (info[43], info[44]) = (source.prefix_len(), policy.protocol);
         // The limits on bytes and packets are infinite.
         info[56..88].fill(0xff);
@@ -266,7 +263,7 @@ impl Netlink {
         let mut id = [0; STATE_ID];
         write_ip(&mut id, state.destination);
         id[16..20].copy_from_slice(&state.spi.to_be_bytes());
-        id[20..22].copy_from_slice(&u16::from(family(state.destination)).to_ne_bytes());
+        id[20..22].copy_from_slice(&u16::from(u8::from(family(state.destination))).to_ne_bytes());
         id[22] = ESP;
         let mut request = NetlinkRequest::new(DELETE_SA, 0);
         request.push_bytes(&id);
@@ -275,25 +272,20 @@ impl Netlink {
 
     /// Opens a socket that is subscribed to IPsec changes, for [`Self::next_ipsec_notice`].
     pub(crate) fn watch_ipsec() -> io::Result<Self> {
-        let netlink = Self::open_protocol(libc::NETLINK_XFRM)?;
-        bind(netlink.socket.as_raw_fd(), &NetlinkAddr::new(0, GROUPS))?;
-        Ok(netlink)
+        Self::open_protocol(libc::NETLINK_XFRM)?.subscribe(GROUPS)
     }
 
     /// Waits for the next change of a policy or SA. An error, such as an overflow, is reported as a change.
     pub(crate) fn next_ipsec_notice(&mut self, limit: Duration) -> XfrmNotification {
         // A timeout of zero would wait for ever.
-        let _ = self.socket.set_read_timeout(Some(limit.max(Duration::from_millis(1))));
-        let mut buffer = [0; MAX_REPLY_LEN];
-        match self.socket.read(&mut buffer) {
+        let _ = self.set_timeout(limit.max(Duration::from_millis(1)));
+        match self.socket.recv_from_full() {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => XfrmNotification::Nothing,
             Err(_) => XfrmNotification::Changed(Vec::new()),
-            Ok(length) => {
-                let is_added = |message: &&[u8]| [NEW_POLICY, UPDATE_POLICY].contains(&read_u16(message, 4));
-                let added = Messages(&buffer[..length]).filter(is_added);
-                XfrmNotification::Changed(
-                    added.filter_map(|message| Policy::parse(&message[HEADER..])).collect(),
-                )
+            Ok((datagram, _)) => {
+                let added =
+                    messages(&datagram).filter(|it| matches!(it.message_type(), NEW_POLICY | UPDATE_POLICY));
+                XfrmNotification::Changed(added.filter_map(|it| Policy::parse(it.payload())).collect())
             }
         }
     }
@@ -304,15 +296,7 @@ impl Netlink {
         (value, mask): (u32, u32),
     ) -> io::Result<()> {
         request.attribute(MARK, &[value, mask].map(u32::to_ne_bytes).concat());
-        self.execute(request)
-    }
-
-    fn dump<T>(&mut self, kind: u16, parse: fn(&[u8]) -> Option<T>) -> io::Result<Vec<T>> {
-        let mut all = Vec::new();
-        self.request_dump(NetlinkRequest::new(kind, libc::NLM_F_DUMP), |_, message| {
-            all.extend(parse(message))
-        })?;
-        Ok(all)
+        self.execute(&request)
     }
 }
 

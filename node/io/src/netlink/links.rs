@@ -1,19 +1,21 @@
 //! Lists this host's network interfaces, with their VLAN, bond, qdisc and XDP settings.
+//!
+//! The settings of each kind of link and the qdiscs are read without `netlink_packet_route`. Its features `link-info`
+//! and `tc` more than double its code, and it loses the kind of a link if it cannot decode one of the settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use super::route_lookup::{attribute, parse_u32};
-use super::{Netlink, NetlinkRequest};
+use netlink_packet_core::ParseableParametrized;
+use netlink_packet_route::RouteNetlinkMessage::GetLink;
+use netlink_packet_route::link::{LinkAttribute, LinkExtMask, LinkFlags, LinkHeader, LinkLayerType, LinkXdp};
 
-/// Size of `struct ifinfomsg` in bytes: family, padding, type, index, flags, change.
+use super::message::{attribute, decode, parse_c_string, parse_u32};
+use super::{Netlink, NetlinkRequest, link_message};
+
+/// Size of `struct ifinfomsg` in bytes.
 const LINK_HEADER: usize = 16;
-/// `RTEXT_FILTER_SKIP_STATS` omits the interface counters, which keeps the reply short.
-const WITHOUT_COUNTERS: u32 = 8;
 /// Constants from if_link.h that libc lacks.
-const LINK_NAMESPACE: u16 = 37;
-const PROGRAM: u16 = 43;
-const PROGRAM_ID: u16 = 4;
 const VLAN_ID: u16 = 1;
 const VLAN_PRIORITIES: u16 = 3;
 const VLAN_PROTOCOL: u16 = 5;
@@ -22,7 +24,7 @@ const BOND_HASH_POLICY: u16 = 14;
 /// IFLA_VRF_TABLE.
 const VRF_TABLE: u16 = 1;
 /// `IFF_RUNNING` follows the carrier with a delay of up to a second, and the kernel transmits only when both are set.
-const CARRIER: u32 = (libc::IFF_LOWER_UP | libc::IFF_RUNNING) as u32;
+const CARRIER: LinkFlags = LinkFlags::LowerUp.union(LinkFlags::Running);
 /// `struct tcmsg` in bytes: family, padding, interface index, handle, parent, info.
 const QDISC_HEADER: usize = 20;
 
@@ -85,15 +87,8 @@ impl Netlink {
     /// # Errors
     /// The netlink request failed or timed out.
     pub fn links(&mut self) -> io::Result<Vec<Link>> {
-        let mut question = NetlinkRequest::new(libc::RTM_GETLINK, libc::NLM_F_DUMP);
-        question.push_bytes(&[0; LINK_HEADER]);
-        question.attribute(libc::IFLA_EXT_MASK, &WITHOUT_COUNTERS.to_ne_bytes());
-        let mut links = Vec::new();
-        self.request_dump(question, |kind, message| {
-            if kind == libc::RTM_NEWLINK {
-                links.extend(parse_link(message));
-            }
-        })?;
+        let question = link_message(0, vec![LinkAttribute::ExtMask(LinkExtMask::SkipStats)]);
+        let mut links = self.list(GetLink(question), parse_link)?;
         self.add_qdiscs(&mut links)?;
         Ok(links)
     }
@@ -101,22 +96,21 @@ impl Netlink {
     /// Adds the operator's qdiscs to `links`. A link message names only the root qdisc, which on a multiqueue
     /// NIC is usually `mq`.
     fn add_qdiscs(&mut self, links: &mut [Link]) -> io::Result<()> {
-        let mut by_index: BTreeMap<u32, &mut Link> =
-            links.iter_mut().map(|link| (link.index, link)).collect();
         let mut question = NetlinkRequest::new(libc::RTM_GETQDISC, libc::NLM_F_DUMP);
         question.push_bytes(&[0; QDISC_HEADER]);
-        let result = self.request_dump(question, |_, message| {
-            if let Some((index, kind)) = parse_qdisc(message)
-                && let Some(link) = by_index.get_mut(&index)
-            {
+        let qdiscs = match self.request_dump(&question, parse_qdisc) {
+            // A kernel without traffic control.
+            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => return Ok(()),
+            result => result?,
+        };
+        let mut by_index: BTreeMap<u32, &mut Link> =
+            links.iter_mut().map(|link| (link.index, link)).collect();
+        for (index, kind) in qdiscs {
+            if let Some(link) = by_index.get_mut(&index) {
                 link.qdiscs.insert(kind);
             }
-        });
-        match result {
-            // A kernel without traffic control.
-            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
-            result => result,
         }
+        Ok(())
     }
 }
 
@@ -128,33 +122,41 @@ fn parse_qdisc(message: &[u8]) -> Option<(u32, String)> {
 }
 
 fn parse_link(message: &[u8]) -> Option<Link> {
-    let head = message.get(..LINK_HEADER)?;
+    let header = LinkHeader::parse(message).ok()?;
     let attributes = &message[LINK_HEADER..];
-    let of = |kind: u16| attribute(attributes, kind);
-    let number = |kind: u16| of(kind).and_then(parse_u32);
-    let info = of(libc::IFLA_LINKINFO).unwrap_or_default();
+    let info = attribute(attributes, libc::IFLA_LINKINFO).unwrap_or_default();
     let kind = attribute(info, libc::IFLA_INFO_KIND).map(parse_c_string).unwrap_or_default();
     let data = attribute(info, libc::IFLA_INFO_DATA).unwrap_or_default();
-    let is_ethernet = u16::from_ne_bytes([head[2], head[3]]) == libc::ARPHRD_ETHER;
-    let address = of(libc::IFLA_ADDRESS).and_then(|address| address.try_into().ok());
-    Some(Link {
-        index: parse_u32(&head[4..8])?,
-        name: parse_c_string(of(libc::IFLA_IFNAME)?),
+    let mut link = Link {
+        index: header.index,
+        name: parse_c_string(attribute(attributes, libc::IFLA_IFNAME)?),
         vlan: (kind == "vlan").then(|| parse_vlan(data)).flatten(),
         bond: (kind == "bond").then(|| parse_bond(data)),
         vrf_table: attribute(data, VRF_TABLE).filter(|_| kind == "vrf").and_then(parse_u32),
-        is_up: parse_u32(&head[8..12])? & libc::IFF_UP as u32 != 0,
         kind,
-        address: address.filter(|_| is_ethernet),
-        mtu: number(libc::IFLA_MTU).unwrap_or_default(),
-        below: number(libc::IFLA_LINK).filter(|_| of(LINK_NAMESPACE).is_none()),
-        master: number(libc::IFLA_MASTER),
-        qdiscs: of(libc::IFLA_QDISC).map(parse_c_string).into_iter().collect(),
-        program: of(PROGRAM)
-            .and_then(|program| attribute(program, PROGRAM_ID).and_then(parse_u32))
-            .unwrap_or_default(),
-        has_carrier: parse_u32(&head[8..12])? & CARRIER == CARRIER,
-    })
+        is_up: header.flags.contains(LinkFlags::Up),
+        has_carrier: header.flags.contains(CARRIER),
+        ..Link::default()
+    };
+    let is_ethernet = header.link_layer_type == LinkLayerType::Ether;
+    let mut is_parent_here = true;
+    for it in decode(attributes, |it| LinkAttribute::parse_with_param(it, header.interface_family)) {
+        match it {
+            LinkAttribute::Address(address) if is_ethernet => link.address = address.try_into().ok(),
+            LinkAttribute::Mtu(mtu) => link.mtu = mtu,
+            LinkAttribute::Link(index) => link.below = Some(index),
+            LinkAttribute::LinkNetNsId(_) => is_parent_here = false,
+            LinkAttribute::Controller(index) => link.master = Some(index),
+            LinkAttribute::Qdisc(kind) => link.qdiscs = [kind].into(),
+            LinkAttribute::Xdp(xdp) => link.program = xdp.iter().find_map(program_id).unwrap_or_default(),
+            _ => {}
+        }
+    }
+    Some(Link { below: link.below.filter(|_| is_parent_here), ..link })
+}
+
+fn program_id(attribute: &LinkXdp) -> Option<u32> {
+    if let LinkXdp::ProgId(id) = attribute { Some(*id) } else { None }
 }
 
 fn parse_vlan(data: &[u8]) -> Option<Vlan> {
@@ -180,22 +182,16 @@ fn parse_bond(data: &[u8]) -> Bond {
     Bond { mode: name(BOND_MODE, MODES), hash_policy: name(BOND_HASH_POLICY, HASH_POLICIES) }
 }
 
-/// Decodes a NUL-terminated string.
-pub(super) fn parse_c_string(octets: &[u8]) -> String {
-    let end = octets.iter().position(|octet| *octet == 0).unwrap_or(octets.len());
-    String::from_utf8_lossy(&octets[..end]).into_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// IFLA_XDP and IFLA_XDP_PROG_ID.
+    const PROGRAM: u16 = 43;
+    const PROGRAM_ID: u16 = 4;
+
     fn attributes(all: &[(u16, &[u8])]) -> Vec<u8> {
-        let mut inner = NetlinkRequest(Vec::new());
-        for (kind, value) in all {
-            inner.attribute(*kind, value);
-        }
-        inner.0
+        crate::netlink::attributes(&Vec::from_iter(all.iter().map(|(kind, value)| (*kind, value.to_vec()))))
     }
 
     /// Builds the kernel's link message for VLAN `eth1.7` on interface 3.
@@ -246,6 +242,16 @@ mod tests {
         expected.vlan = Some(Vlan { id: 7, is_plain: false, has_priorities: true });
         let provider = message(0x88a8, &[(VLAN_PRIORITIES, &[0; 8])]);
         assert_eq!(parse_link(&provider), Some(expected));
+    }
+
+    #[test]
+    fn unexpected_attributes_change_nothing() {
+        let plain = message(libc::ETH_P_8021Q, &[]);
+        let odd =
+            attributes(&[(libc::IFLA_IFALIAS, b"caf\xe9\0"), (libc::IFLA_TXQLEN, &[0; 8]), (999, &[1])]);
+        let (head, rest) = plain.split_at(LINK_HEADER);
+        let expected = parse_link(&plain).expect("a link");
+        assert_eq!(parse_link(&[head, &odd, rest, &[1, 0, 0, 0]].concat()), Some(expected));
     }
 
     #[test]

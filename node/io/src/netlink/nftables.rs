@@ -1,10 +1,8 @@
 //! Encodes and sends nftables tables, chains and rules. The attribute numbers are those of nf_tables.h.
 
-use std::io::{self, Read, Write};
+use std::io;
 
-use socket2::{Domain, Protocol, Socket, Type};
-
-use super::{HEADER, NetlinkRequest, REPLY_TIMEOUT};
+use super::{Netlink, NetlinkRequest, attributes};
 
 /// Constants from nfnetlink.h and nf_tables.h that libc lacks.
 const NFTABLES: u16 = 10;
@@ -31,47 +29,27 @@ pub(super) const INPUT_KIND: u32 = 26;
 const INTERFACE_NAME_LEN: usize = 16;
 
 /// Sends an nftables batch, which the kernel applies atomically.
-pub(super) fn send_batch(batch: &[u8]) -> io::Result<Socket> {
-    let family = Domain::from(libc::AF_NETLINK);
-    let protocol = Protocol::from(libc::NETLINK_NETFILTER);
-    let mut socket = Socket::new(family, Type::RAW, Some(protocol))?;
-    socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
-    socket.write_all(batch)?;
-    loop {
-        let mut answer = [0; 4096];
-        let length = socket.read(&mut answer)?;
-        let word = |at: usize| {
-            answer[..length]
-                .get(at..at + 4)
-                .map_or(0, |octets| i32::from_ne_bytes(octets.try_into().expect("four octets")))
-        };
-        if word(4) as u16 == libc::NLMSG_ERROR as u16 {
-            return match word(HEADER) {
-                0 => Ok(socket),
-                error => Err(io::Error::from_raw_os_error(error.wrapping_neg())),
-            };
-        }
-    }
+pub(super) fn send_batch(batch: &[u8]) -> io::Result<Netlink> {
+    let netlink = Netlink::open_protocol(libc::NETLINK_NETFILTER)?;
+    netlink.socket.send(batch, 0)?;
+    netlink.read_ack(|_| true).map(|()| netlink)
 }
 
 /// Encodes the messages as one batch, in which only the last message is acknowledged.
 pub(super) fn transaction(messages: Vec<NetlinkRequest>) -> Vec<u8> {
-    let last = messages.len();
+    let last = messages.len() as u32;
     let mut octets = batch_delimiter(BATCH_BEGIN).finish(0);
-    for (index, mut message) in messages.into_iter().enumerate() {
-        if index + 1 < last {
-            // One acknowledgement is enough. The kernel reports errors even without this flag.
-            message.0[6] &= !(libc::NLM_F_ACK as u8);
-        }
-        octets.extend(message.finish(index as u32 + 1));
+    for (sequence, message) in (1..).zip(messages) {
+        // One acknowledgement is enough. The kernel reports errors even without this flag.
+        let message = if sequence < last { message.without_ack() } else { message };
+        octets.extend(message.finish(sequence));
     }
-    octets.extend(batch_delimiter(BATCH_END).finish(last as u32 + 1));
+    octets.extend(batch_delimiter(BATCH_END).finish(last + 1));
     octets
 }
 
 fn batch_delimiter(kind: u16) -> NetlinkRequest {
-    let mut request = NetlinkRequest::new(kind, 0);
-    request.0[6] &= !(libc::NLM_F_ACK as u8);
+    let mut request = NetlinkRequest::new(kind, 0).without_ack();
     // struct nfgenmsg: family, version, subsystem in network order.
     request.push_bytes(&[0, 0]);
     request.push_bytes(&NFTABLES.to_be_bytes());
@@ -174,14 +152,6 @@ pub(super) fn expression(name: &str, words: &[(u16, u32)]) -> Vec<u8> {
         true => attributes(&[(1, nul_terminated(name))]),
         false => attributes(&[(1, nul_terminated(name)), (2 | NESTED, attributes(&words))]),
     }
-}
-
-pub(crate) fn attributes(all: &[(u16, Vec<u8>)]) -> Vec<u8> {
-    let mut inner = NetlinkRequest(Vec::new());
-    for (kind, value) in all {
-        inner.attribute(*kind, value);
-    }
-    inner.0
 }
 
 pub(super) fn nul_terminated(text: &str) -> Vec<u8> {

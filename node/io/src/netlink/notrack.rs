@@ -7,14 +7,13 @@
 use std::io;
 
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
-use socket2::Socket;
 
-use super::NetlinkRequest;
 use super::nftables::{
     self, DELETE_TABLE, INPUT_INTERFACE, NEW_TABLE, OUTPUT, OUTPUT_INTERFACE, PREROUTING, PROTOCOL, chain,
     equals, expression, fib_output_interface, meta, padded_interface_name, send_batch, table_message,
     transaction, transport_bytes,
 };
+use super::{Netlink, NetlinkRequest};
 
 /// `NFT_TABLE_F_OWNER`.
 const OWNER: u32 = 2;
@@ -24,7 +23,7 @@ const DESTINATION: u32 = 2;
 
 /// Owns the nftables table of `notrack` rules. The table exists until this value is dropped.
 #[derive(Debug)]
-pub struct NotrackTable(#[allow(dead_code, reason = "it keeps the table")] Socket);
+pub struct NotrackTable(#[allow(dead_code, reason = "it keeps the table")] Netlink);
 
 impl NotrackTable {
     /// Creates the table for subscriber traffic on the interface `tun` and for L2TP traffic on the local

@@ -6,10 +6,8 @@
 
 use std::io;
 
-use super::NetlinkRequest;
-use super::nftables::{
-    DELETE_TABLE, NESTED, NEW_CHAIN, NEW_TABLE, attributes, nul_terminated, send_batch, transaction,
-};
+use super::nftables::{DELETE_TABLE, NESTED, NEW_CHAIN, NEW_TABLE, nul_terminated, send_batch, transaction};
+use super::{NetlinkRequest, attributes};
 
 pub(super) fn table_name(tun: &str) -> String {
     format!("holdfast-{tun}-ports")

@@ -3,21 +3,20 @@
 //!
 //! With that flag, the kernel returns the matching table entry, including its prefix length. No packet is sent.
 
-use std::io::{self, Read, Write};
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::{HEADER, Netlink, NetlinkRequest, family, parse_ack};
+use ipnet::IpNet;
+use netlink_packet_route::AddressFamily;
+use netlink_packet_route::RouteNetlinkMessage::GetRoute;
+use netlink_packet_route::route::{RouteAttribute, RouteFlags, RouteMessage, RouteType, RouteVia};
 
-/// `RTM_F_FIB_MATCH` from linux/rtnetlink.h. Kernels before 4.13 ignore the flag and reply with a host route.
-const FIB_MATCH: u32 = 0x2000;
-/// `RTNH_F_DEAD` and `RTNH_F_LINKDOWN`: the next hop's link is down or has no carrier.
-const UNUSABLE: u32 = 1 | 16;
-/// Size of `struct rtmsg` in bytes.
-pub(super) const ROUTE_HEADER: usize = 12;
-/// Offset of `rtm_flags` in a route message.
-const FLAGS: usize = HEADER + 8;
-/// `NLA_TYPE_MASK`, which removes the nesting and byte order flags from an attribute type.
-const ATTRIBUTE_TYPE_MASK: u16 = 0x3fff;
+use super::message::{attribute, parse_u32};
+use super::route_tables::{ROUTE_HEADER, RouteEntry, ip_address, route_attributes};
+use super::{Netlink, NetlinkRequest, family};
+
+/// The next hop's link is down or has no carrier.
+const UNUSABLE: RouteFlags = RouteFlags::Dead.union(RouteFlags::LinkDown);
 /// Size of `struct rtnexthop` in bytes.
 const NEXT_HOP_HEADER: usize = 8;
 
@@ -85,11 +84,7 @@ impl Netlink {
     /// # Errors
     /// The netlink request failed or timed out.
     pub fn find_routers(&mut self, to: IpAddr) -> io::Result<Vec<IpAddr>> {
-        let found = self.look_up(lookup_request(None, to, None), |answer, sequence| {
-            parse_route(answer, sequence)?;
-            Some(Some(routers(&answer[HEADER + ROUTE_HEADER..])))
-        });
-        found.map(Option::unwrap_or_default)
+        self.look_up(lookup_request(None, to, None), |route| routers(route, family(to)))
     }
 
     /// Returns all next hops towards `to`, or an empty list if there is no route. `from` is a local address,
@@ -103,34 +98,15 @@ impl Netlink {
         ingress: Option<u32>,
         to: IpAddr,
     ) -> io::Result<Vec<Hop>> {
-        let found = self.look_up(lookup_request(from, to, ingress), |answer, sequence| {
-            parse_route(answer, sequence)?;
-            Some(Some(hops(&answer[HEADER + ROUTE_HEADER..])))
-        });
-        found.map(Option::unwrap_or_default)
+        self.look_up(lookup_request(from, to, ingress), |route| hops(route, family(to)))
     }
 
-    fn look_up<T>(
-        &mut self,
-        question: NetlinkRequest,
-        read: impl Fn(&[u8], u32) -> Option<Option<T>>,
-    ) -> io::Result<Option<T>> {
-        self.sequence = self.sequence.wrapping_add(1);
-        self.socket.write_all(&question.finish(self.sequence))?;
-        let mut found = None;
-        loop {
-            let mut answer = [0; 2048];
-            let length = self.socket.read(&mut answer)?;
-            let answer = &answer[..length];
-            if let Some(route) = read(answer, self.sequence) {
-                found = route;
-            }
-            match parse_ack(answer, self.sequence) {
-                Some(Ok(())) => return Ok(found),
-                Some(Err(error)) if is_no_route(&error) => return Ok(None),
-                Some(Err(error)) => return Err(error),
-                None => {}
-            }
+    /// Returns what `read` finds in the matching route, or the default value if there is no route.
+    fn look_up<T: Default>(&mut self, question: RouteMessage, read: impl Fn(&[u8]) -> T) -> io::Result<T> {
+        let mut found = T::default();
+        match self.stream_dump(&NetlinkRequest::of(GetRoute(question), 0), |route| found = read(route)) {
+            Err(error) if !is_no_route(&error) => Err(error),
+            _ => Ok(found),
         }
     }
 }
@@ -150,44 +126,34 @@ fn is_no_route(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| codes.contains(&code))
 }
 
-fn lookup_request(from: Option<IpAddr>, to: IpAddr, interface: Option<u32>) -> NetlinkRequest {
-    let bits = |address: IpAddr| if address.is_ipv4() { 32 } else { 128 };
+fn lookup_request(from: Option<IpAddr>, to: IpAddr, interface: Option<u32>) -> RouteMessage {
+    let bits = |address| IpNet::from(address).prefix_len();
     let from = from.filter(|from| from.is_ipv4() == to.is_ipv4());
-    let mut request = NetlinkRequest::new(libc::RTM_GETROUTE, 0);
-    // struct rtmsg: family, lengths of destination and source, TOS, table, protocol, scope, type, flags.
-    request.push_bytes(&[family(to), bits(to), from.map_or(0, bits), 0, 0, 0, 0, 0]);
-    request.push_bytes(&FIB_MATCH.to_ne_bytes());
-    request.address(libc::RTA_DST, to);
-    if let Some(from) = from {
-        request.address(libc::RTA_SRC, from);
-    }
-    if let Some(interface) = interface {
-        request.attribute(libc::RTA_IIF, &interface.to_ne_bytes());
-    }
+    let mut request = RouteMessage::default();
+    request.header.address_family = family(to);
+    request.header.destination_prefix_length = bits(to);
+    request.header.source_prefix_length = from.map_or(0, bits);
+    request.header.flags = RouteFlags::FibMatch;
+    request.attributes.push(RouteAttribute::Destination(to.into()));
+    request.attributes.extend(from.map(|from| RouteAttribute::Source(from.into())));
+    request.attributes.extend(interface.map(RouteAttribute::Iif));
     request
 }
 
-/// Parses the route in the reply to request `sequence`. Returns `Some(None)` for an unusable route, and
-/// `None` for any other message.
-fn parse_route(answer: &[u8], sequence: u32) -> Option<Option<MatchedRoute>> {
-    let head = answer.first_chunk::<{ HEADER + ROUTE_HEADER }>()?;
-    let word = |at: usize| u32::from_ne_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
-    if u16::from_ne_bytes([head[4], head[5]]) != libc::RTM_NEWROUTE || word(8) != sequence {
-        return None;
-    }
-    let kind = head[HEADER + 7];
-    let usable = matches!(kind, libc::RTN_UNICAST | libc::RTN_LOCAL) && word(FLAGS) & UNUSABLE == 0;
-    let attributes = &answer[HEADER + ROUTE_HEADER..];
-    let interface = attribute(attributes, libc::RTA_OIF).and_then(self::parse_u32);
-    Some(usable.then_some(MatchedRoute {
-        prefix: head[HEADER + 1],
-        interface,
-        gateway: attribute(attributes, libc::RTA_GATEWAY).and_then(parse_address),
-    }))
+/// Returns `None` for an unusable route.
+fn parse_route(message: &[u8]) -> Option<MatchedRoute> {
+    let RouteEntry { header, route, gateway } = RouteEntry::parse(message)?;
+    let is_usable =
+        matches!(header.kind, RouteType::Unicast | RouteType::Local) && !header.flags.intersects(UNUSABLE);
+    let interface = Some(route.interface).filter(|index| *index != 0);
+    is_usable.then_some(MatchedRoute { prefix: route.to.prefix_len(), interface, gateway })
 }
 
 /// Returns the output interface and the attributes of the route itself and of each multipath next hop.
-fn next_hop_attributes(attributes: &[u8]) -> Vec<(Option<u32>, &[u8])> {
+///
+/// `RouteAttribute::MultiPath` would lose all next hops if it cannot decode the encapsulation of one.
+fn next_hop_attributes(route: &[u8]) -> Vec<(Option<u32>, &[u8])> {
+    let attributes = route.get(ROUTE_HEADER..).unwrap_or_default();
     let interface = attribute(attributes, libc::RTA_OIF).and_then(parse_u32);
     let mut found = vec![(interface, attributes)];
     let mut hops = attribute(attributes, libc::RTA_MULTIPATH).unwrap_or_default();
@@ -202,46 +168,26 @@ fn next_hop_attributes(attributes: &[u8]) -> Vec<(Option<u32>, &[u8])> {
     found
 }
 
-fn hops(attributes: &[u8]) -> Vec<Hop> {
-    let hops = next_hop_attributes(attributes).into_iter();
+fn hops(route: &[u8], family: AddressFamily) -> Vec<Hop> {
+    let hops = next_hop_attributes(route).into_iter();
     hops.filter_map(|(interface, hop)| {
-        let router = parse_gateway(hop);
-        interface.map(|interface| Hop { interface, router })
+        Some(Hop { interface: interface?, router: parse_gateway(hop, family) })
     })
     .collect()
 }
 
-fn routers(attributes: &[u8]) -> Vec<IpAddr> {
-    let hops = next_hop_attributes(attributes).into_iter();
-    hops.filter_map(|(_, hop)| parse_gateway(hop)).collect()
+fn routers(route: &[u8], family: AddressFamily) -> Vec<IpAddr> {
+    let hops = next_hop_attributes(route).into_iter();
+    hops.filter_map(|(_, hop)| parse_gateway(hop, family)).collect()
 }
 
-/// Parses the gateway. A gateway of the other address family is in RTA_VIA, after a two-byte family field.
-fn parse_gateway(attributes: &[u8]) -> Option<IpAddr> {
-    let via = || attribute(attributes, libc::RTA_VIA)?.get(2..);
-    attribute(attributes, libc::RTA_GATEWAY).or_else(via).and_then(parse_address)
-}
-
-pub(super) fn parse_address(octets: &[u8]) -> Option<IpAddr> {
-    let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from).ok();
-    v4.or_else(|| <[u8; 16]>::try_from(octets).map(IpAddr::from).ok())
-}
-
-pub(super) fn parse_u32(octets: &[u8]) -> Option<u32> {
-    octets.try_into().map(u32::from_ne_bytes).ok()
-}
-
-/// Returns the value of the first attribute of type `wanted`.
-pub(crate) fn attribute(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
-    loop {
-        let head = attributes.first_chunk::<4>()?;
-        let length = usize::from(u16::from_ne_bytes([head[0], head[1]]));
-        let value = attributes.get(4..length)?;
-        if u16::from_ne_bytes([head[2], head[3]]) & ATTRIBUTE_TYPE_MASK == wanted {
-            return Some(value);
-        }
-        attributes = attributes.get(length.next_multiple_of(4)..)?;
-    }
+fn parse_gateway(attributes: &[u8], family: AddressFamily) -> Option<IpAddr> {
+    route_attributes(attributes, family).find_map(|it| match it {
+        RouteAttribute::Gateway(address) => ip_address(&address),
+        // Only an IPv4 route can have a gateway of the other address family.
+        RouteAttribute::Via(RouteVia::Inet6(address)) => Some(address.into()),
+        _ => None,
+    })
 }
 
 #[cfg(test)]
@@ -252,11 +198,8 @@ mod tests {
 
     /// Builds a reply with a /16 route through interface 7.
     fn route_reply(kind: u8, flags: u32) -> Vec<u8> {
-        let mut answer = vec![0; HEADER + ROUTE_HEADER];
-        answer[4..6].copy_from_slice(&libc::RTM_NEWROUTE.to_ne_bytes());
-        answer[8..12].copy_from_slice(&3u32.to_ne_bytes());
-        (answer[HEADER + 1], answer[HEADER + 7]) = (16, kind);
-        answer[FLAGS..FLAGS + 4].copy_from_slice(&flags.to_ne_bytes());
+        let mut answer = vec![libc::AF_INET as u8, 16, 0, 0, 0, 0, 0, kind];
+        answer.extend(flags.to_ne_bytes());
         for (kind, value) in [
             (libc::RTA_DST, [10, 10, 0, 0]),
             (libc::RTA_OIF, 7u32.to_ne_bytes()),
@@ -282,17 +225,15 @@ mod tests {
             (libc::RTN_PROHIBIT, 0, None),
         ];
         for (kind, flags, expected) in cases {
-            assert_eq!(parse_route(&route_reply(kind, flags), 3), Some(expected), "{kind}, {flags:#x}");
+            assert_eq!(parse_route(&route_reply(kind, flags)), expected, "{kind}, {flags:#x}");
         }
-        assert_eq!(
-            parse_route(&route_reply(libc::RTN_UNICAST, 0), 4),
-            None,
-            "a reply to another request is ignored"
-        );
     }
 
     #[test]
     fn multipath_next_hops_are_parsed_with_ipv4_and_ipv6_gateways() {
+        let route = |attributes: &[u8]| [&[0; ROUTE_HEADER], attributes].concat();
+        let routers = |attributes: &[u8]| routers(&route(attributes), AddressFamily::Inet);
+        let hops = |attributes: &[u8]| hops(&route(attributes), AddressFamily::Inet);
         let attribute = |kind: u16, value: &[u8]| {
             let length = (4 + value.len()) as u16;
             let mut octets = [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), value].concat();
@@ -309,7 +250,11 @@ mod tests {
         let via = [&(libc::AF_INET6 as u16).to_ne_bytes()[..], &of_ipv6.octets()].concat();
         let next_hops = [
             next_hop(attribute(libc::RTA_GATEWAY, &ROUTER)),
-            next_hop(Vec::new()),
+            // An MPLS encapsulation that cannot be decoded.
+            next_hop(
+                [attribute(libc::RTA_ENCAP_TYPE, &1u16.to_ne_bytes()), attribute(libc::RTA_ENCAP, &[0])]
+                    .concat(),
+            ),
             next_hop(attribute(libc::RTA_VIA, &via)),
         ];
         let several = attribute(libc::RTA_MULTIPATH, &next_hops.concat());
@@ -326,7 +271,7 @@ mod tests {
     fn truncated_route_reply_is_tolerated() {
         let whole = route_reply(libc::RTN_UNICAST, 0);
         for length in 0..whole.len() {
-            let found = parse_route(&whole[..length], 3).flatten();
+            let found = parse_route(&whole[..length]);
             assert!(found.is_none_or(|found| found.gateway.is_none()), "{length}");
         }
     }

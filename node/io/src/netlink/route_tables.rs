@@ -3,28 +3,37 @@
 //! process has created.
 
 use std::io;
-use std::net::IpAddr;
-use std::os::fd::AsRawFd;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
+use netlink_packet_core::ParseableParametrized;
+use netlink_packet_route::AddressFamily;
+use netlink_packet_route::RouteNetlinkMessage::GetRoute;
+use netlink_packet_route::route::{
+    RouteAddress, RouteAttribute, RouteHeader, RouteLwEncapType, RouteMessage,
+};
 
-use super::route_lookup::{ROUTE_HEADER, attribute, parse_address, parse_u32};
+use super::message::decode;
 use super::{Netlink, NetlinkRequest, ROUTE_PROTOCOL, Route};
 
-/// `NETLINK_GET_STRICT_CHK` makes the kernel apply the filter in a dump request. Kernels before 4.20 lack the
-/// option and send all tables.
-const STRICT: libc::c_int = 12;
+/// Size of `struct rtmsg` in bytes.
+pub(super) const ROUTE_HEADER: usize = 12;
+
+/// A route as the kernel reports it.
+pub(super) struct RouteEntry {
+    pub header: RouteHeader,
+    /// A route with several next hops has the interface 0.
+    pub route: Route,
+    /// The only gateway, if it has the route's address family.
+    pub gateway: Option<IpAddr>,
+}
 
 impl Netlink {
     /// Returns Holdfast's routes through any interface, in all tables.
     pub(crate) fn all_our_routes(&mut self) -> io::Result<Vec<Route>> {
         let mut routes = Vec::new();
-        self.dump_routes(0, ROUTE_PROTOCOL, |message| {
-            routes.extend(
-                parse_any_route(message)
-                    .map(|(route, _)| route)
-                    .filter(|route| route.protocol == ROUTE_PROTOCOL),
-            )
+        self.dump_routes(0, ROUTE_PROTOCOL, |entry| {
+            routes.extend(Some(entry.route).filter(|route| route.protocol == ROUTE_PROTOCOL));
         })?;
         Ok(routes)
     }
@@ -35,7 +44,7 @@ impl Netlink {
     /// The netlink request failed or timed out.
     pub fn own_networks(&mut self) -> io::Result<Vec<IpNet>> {
         let mut networks = Vec::new();
-        self.dump_routes(libc::RT_TABLE_LOCAL, 0, |route| networks.extend(parse_local_route(route)))?;
+        self.dump_routes(libc::RT_TABLE_LOCAL, 0, |entry| networks.extend(entry.local_network()))?;
         Ok(networks)
     }
 
@@ -45,98 +54,87 @@ impl Netlink {
     /// The netlink request failed or timed out.
     pub(crate) fn our_routes(&mut self, interface: u32, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
         let mut routes = Vec::new();
-        self.dump_routes(0, ROUTE_PROTOCOL, |route| {
-            routes.extend(parse_holdfast_route(route, interface, table))
+        self.dump_routes(0, ROUTE_PROTOCOL, |RouteEntry { route, .. }| {
+            let is_match =
+                (route.protocol, route.interface, route.table) == (ROUTE_PROTOCOL, interface, table);
+            routes.extend((is_match && route.to.prefix_len() > 0).then_some((route.to, route.metric)));
         })?;
         Ok(routes)
     }
 
     /// Visits the routes of all tables. A route with several next hops has no gateway, and the interface 0.
     pub(crate) fn for_each_route(&mut self, mut take: impl FnMut(Route, Option<IpAddr>)) -> io::Result<()> {
-        self.dump_routes(0, 0, |message| {
-            if let Some((route, gateway)) = parse_any_route(message) {
-                take(route, gateway);
-            }
-        })
+        self.dump_routes(0, 0, |entry| take(entry.route, entry.gateway))
     }
 
     /// Dumps the routes that match `table` and `protocol`. A value of 0 matches all.
-    fn dump_routes(&mut self, table: u8, protocol: u8, mut take: impl FnMut(&[u8])) -> io::Result<()> {
-        let on: libc::c_int = 1;
-        let length = size_of_val(&on) as libc::socklen_t;
-        // SAFETY: the descriptor is open, and the value is an int of the given length. If the call fails, the
-        // kernel sends additional routes, which the callers filter out.
-        let _ = unsafe {
-            let value = std::ptr::from_ref(&on).cast();
-            libc::setsockopt(self.socket.as_raw_fd(), libc::SOL_NETLINK, STRICT, value, length)
-        };
-        for family in [libc::AF_INET, libc::AF_INET6] {
-            // struct rtmsg: family, lengths of destination and source, TOS, table, protocol, scope, type; its
-            // flags follow.
-            self.dump_family([family as u8, 0, 0, 0, table, protocol, 0, 0], &mut take)?;
+    fn dump_routes(&mut self, table: u8, protocol: u8, mut take: impl FnMut(RouteEntry)) -> io::Result<()> {
+        // This makes the kernel apply the filter. If it fails, the kernel sends additional routes, which the
+        // callers filter out.
+        let _ = self.socket.set_netlink_strict_chk(true);
+        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+            let mut filter = RouteMessage::default();
+            filter.header.address_family = family;
+            filter.header.table = table;
+            filter.header.protocol = protocol.into();
+            let question = NetlinkRequest::of(GetRoute(filter), libc::NLM_F_DUMP);
+            // A full BGP table is too large to buffer, and the kernel never marks a dump of routes as interrupted.
+            let result =
+                self.stream_dump(&question, |it| RouteEntry::parse(it).into_iter().for_each(&mut take));
+            // A host without IPv6 has no such table.
+            if let Err(error) = result
+                && !matches!(error.raw_os_error(), Some(libc::ENOENT | libc::EAFNOSUPPORT | libc::EOPNOTSUPP))
+            {
+                return Err(error);
+            }
         }
         Ok(())
     }
+}
 
-    fn dump_family(&mut self, which: [u8; 8], mut take: impl FnMut(&[u8])) -> io::Result<()> {
-        let mut question = NetlinkRequest::new(libc::RTM_GETROUTE, libc::NLM_F_DUMP);
-        question.push_bytes(&which);
-        question.push_bytes(&0u32.to_ne_bytes());
-        // A full BGP table is too large to buffer, and the kernel never marks a dump of routes as interrupted.
-        let result = self.stream_dump(question, |kind, route| {
-            if kind == libc::RTM_NEWROUTE {
-                take(route);
-            }
+impl RouteEntry {
+    pub(super) fn parse(message: &[u8]) -> Option<Self> {
+        let header = RouteHeader::parse(message).ok()?;
+        let length = header.destination_prefix_length;
+        let mut to = (length == 0).then_some(match header.address_family {
+            AddressFamily::Inet => Ipv4Addr::UNSPECIFIED.into(),
+            _ => Ipv6Addr::UNSPECIFIED.into(),
         });
-        match result {
-            // A host without IPv6 has no such table.
-            Err(error)
-                if matches!(
-                    error.raw_os_error(),
-                    Some(libc::ENOENT | libc::EAFNOSUPPORT | libc::EOPNOTSUPP)
-                ) =>
-            {
-                Ok(())
+        let (mut interface, mut table, mut metric, mut gateway) = (0, 0, 0, None);
+        for it in route_attributes(&message[ROUTE_HEADER..], header.address_family) {
+            match it {
+                RouteAttribute::Destination(address) => to = ip_address(&address),
+                RouteAttribute::Gateway(address) => gateway = ip_address(&address),
+                RouteAttribute::Oif(index) => interface = index,
+                RouteAttribute::Table(id) => table = id,
+                RouteAttribute::Priority(priority) => metric = priority,
+                _ => {}
             }
-            outcome => outcome.map(drop),
         }
+        let to = IpNet::new(to?, length).ok()?;
+        let route = Route { to, interface, table, protocol: header.protocol.into(), metric };
+        Some(Self { header, route, gateway })
+    }
+
+    /// Returns the destination of a route in the local table, unless it is a default route.
+    fn local_network(&self) -> Option<IpNet> {
+        Some(self.route.to).filter(|to| self.header.table == libc::RT_TABLE_LOCAL && to.prefix_len() > 0)
     }
 }
 
-fn parse_any_route(message: &[u8]) -> Option<(Route, Option<IpAddr>)> {
-    let (head, attributes) = message.split_at_checked(ROUTE_HEADER)?;
-    let number = |kind| attribute(attributes, kind).and_then(parse_u32).unwrap_or(0);
-    let address = |kind| attribute(attributes, kind).and_then(parse_address);
-    let any = match i32::from(head[0]) {
-        libc::AF_INET => IpAddr::from([0_u8; 4]),
-        _ => IpAddr::from([0_u8; 16]),
-    };
-    let route = Route {
-        to: IpNet::new(address(libc::RTA_DST).unwrap_or(any), head[1]).ok()?,
-        interface: number(libc::RTA_OIF),
-        table: number(libc::RTA_TABLE),
-        protocol: head[5],
-        metric: number(libc::RTA_PRIORITY),
-    };
-    Some((route, address(libc::RTA_GATEWAY)))
+pub(super) fn route_attributes(
+    attributes: &[u8],
+    family: AddressFamily,
+) -> impl Iterator<Item = RouteAttribute> {
+    decode(attributes, move |it| RouteAttribute::parse_with_param(it, (family, RouteLwEncapType::None)))
 }
 
-/// Returns the destination of a route if the route is in the local table.
-fn parse_local_route(route: &[u8]) -> Option<IpNet> {
-    let head = route.get(..ROUTE_HEADER)?;
-    let (length, table) = (head[1], head[4]);
-    let to = parse_address(attribute(&route[ROUTE_HEADER..], libc::RTA_DST)?)?;
-    (table == libc::RT_TABLE_LOCAL).then(|| IpNet::new(to, length).ok()).flatten()
-}
-
-fn parse_holdfast_route(route: &[u8], interface: u32, table: u32) -> Option<(IpNet, u32)> {
-    let (head, attributes) = route.split_at_checked(ROUTE_HEADER)?;
-    let (length, protocol) = (head[1], head[5]);
-    let number = |kind| attribute(attributes, kind).and_then(parse_u32);
-    let to = IpNet::new(parse_address(attribute(attributes, libc::RTA_DST)?)?, length).ok()?;
-    let is_match =
-        (protocol, number(libc::RTA_OIF)?, number(libc::RTA_TABLE)?) == (ROUTE_PROTOCOL, interface, table);
-    is_match.then(|| (to, number(libc::RTA_PRIORITY).unwrap_or(0)))
+pub(super) fn ip_address(address: &RouteAddress) -> Option<IpAddr> {
+    match *address {
+        RouteAddress::Inet(address) => Some(address.into()),
+        RouteAddress::Inet6(address) => Some(address.into()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -145,7 +143,7 @@ mod tests {
 
     fn route(table: u8, to: [u8; 4], length: u8) -> Vec<u8> {
         let mut route = vec![0; ROUTE_HEADER];
-        (route[1], route[4]) = (length, table);
+        (route[0], route[1], route[4]) = (libc::AF_INET as u8, length, table);
         route.extend(8u16.to_ne_bytes());
         route.extend(libc::RTA_DST.to_ne_bytes());
         route.extend(to);
@@ -154,6 +152,7 @@ mod tests {
 
     #[test]
     fn only_complete_routes_of_the_local_table_are_parsed() {
+        let parse_local_route = |message: &[u8]| RouteEntry::parse(message)?.local_network();
         let ours = route(255, [127, 0, 0, 0], 8);
         assert_eq!(parse_local_route(&ours), "127.0.0.0/8".parse().ok());
         assert_eq!(parse_local_route(&route(254, [10, 1, 0, 0], 16)), None);

@@ -2,30 +2,20 @@
 //! and writes the rules that isolate VRFs.
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
-use super::ROUTE_PROTOCOL;
-use super::links::parse_c_string;
-use super::nftables::nul_terminated;
-use super::route_lookup::{attribute, parse_u32};
-use super::{Netlink, NetlinkRequest};
+use netlink_packet_core::Parseable;
+use netlink_packet_route::RouteNetlinkMessage::{DelRule, GetRule, NewRule};
+use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleFlags, RuleHeader, RuleMessage};
+use netlink_packet_route::{AddressFamily, IpProtocol};
+
+use super::message::{decode, parse_c_string};
+use super::{Netlink, ROUTE_PROTOCOL};
 
 /// Size of `struct fib_rule_hdr` in bytes.
 const RULE_HEADER: usize = 12;
-/// Constants from fib_rules.h that libc lacks.
-const DESTINATION: u16 = 1;
+/// FRA_IIFNAME.
 const INPUT_INTERFACE: u16 = 3;
-const MARK: u16 = 10;
-const MARK_MASK: u16 = 16;
-const VRF: u16 = 19;
-const UID_RANGE: u16 = 20;
-const PRIORITY: u16 = 6;
-const PROTOCOL: u16 = 21;
-const IP_PROTOCOL: u16 = 22;
-/// FR_ACT_BLACKHOLE.
-const BLACKHOLE: u8 = 6;
-/// FIB_RULE_INVERT.
-const INVERTED: u32 = 2;
 
 /// The priority of Holdfast's rules. They follow the rule that Linux adds with the first VRF device.
 pub(crate) const ISOLATION_PRIORITY: u32 = 1001;
@@ -89,28 +79,28 @@ impl DropRule {
 impl Netlink {
     /// Returns the rules of each family in the order in which they apply.
     pub(crate) fn routing_rules(&mut self) -> io::Result<Vec<RoutingRule>> {
-        let mut rules = Vec::new();
-        self.for_each_rule(|rule| rules.extend(parse_rule(rule)))?;
-        Ok(rules)
+        Ok(self.rule_messages()?.into_iter().filter_map(routing_rule).collect())
     }
 
     /// Adds or removes a rule.
     pub(crate) fn set_drop_rule(&mut self, rule: &DropRule, is_wanted: bool) -> io::Result<()> {
-        let mut request = match is_wanted {
-            true => NetlinkRequest::new(libc::RTM_NEWRULE, libc::NLM_F_CREATE),
-            false => NetlinkRequest::new(libc::RTM_DELRULE, 0),
-        };
-        let family = if rule.is_ipv6 { libc::AF_INET6 } else { libc::AF_INET };
-        let destination_bits = if matches!(rule.dropped, Dropped::IcmpTo(_)) { Ipv4Addr::BITS } else { 0 };
-        request.push_bytes(&[family as u8, destination_bits as u8, 0, 0, 0, 0, 0, BLACKHOLE, 0, 0, 0, 0]);
+        let mut message = RuleMessage::default();
+        message.header.family = if rule.is_ipv6 { AddressFamily::Inet6 } else { AddressFamily::Inet };
+        message.header.action = RuleAction::BlackHole;
+        message.attributes = vec![
+            RuleAttribute::Priority(rule.dropped.priority()),
+            RuleAttribute::IifName(rule.input.clone()),
+            RuleAttribute::Protocol(ROUTE_PROTOCOL.into()),
+        ];
         if let Dropped::IcmpTo(address) = rule.dropped {
-            request.address(DESTINATION, address.into());
-            request.attribute(IP_PROTOCOL, &[libc::IPPROTO_ICMP as u8]);
+            message.header.dst_len = Ipv4Addr::BITS as u8;
+            message.attributes.push(RuleAttribute::Destination(address.into()));
+            message.attributes.push(RuleAttribute::IpProtocol(IpProtocol::Icmp));
         }
-        request.attribute(PRIORITY, &rule.dropped.priority().to_ne_bytes());
-        request.attribute(INPUT_INTERFACE, &nul_terminated(&rule.input));
-        request.attribute(PROTOCOL, &[ROUTE_PROTOCOL]);
-        self.execute(request)
+        match is_wanted {
+            true => self.change(NewRule(message), libc::NLM_F_CREATE),
+            false => self.change(DelRule(message), 0),
+        }
     }
 
     /// Returns whether a packet's route may depend on its input interface.
@@ -129,11 +119,11 @@ impl Netlink {
     /// # Errors
     /// The netlink request failed or timed out.
     pub(crate) fn routes_by_user(&mut self, user: u32) -> io::Result<bool> {
-        let range = |rule: &[u8]| {
-            let (first, last) = attribute(rule, UID_RANGE)?.split_at_checked(4)?;
-            Some(parse_u32(first)?..=parse_u32(last)?)
-        };
-        self.any_rule(|rule| range(rule).is_some_and(|range| range.contains(&user) != range.contains(&0)))
+        Ok(self.rule_messages()?.iter().flat_map(|rule| &rule.attributes).any(|it| {
+            let RuleAttribute::UidRange(range) = it else { return false };
+            let users = range.start..=range.end;
+            users.contains(&user) != users.contains(&0)
+        }))
     }
 
     /// Returns the lowest packet mark that a rule treats differently from no mark.
@@ -141,52 +131,58 @@ impl Netlink {
     /// # Errors
     /// The netlink request failed or timed out.
     pub(crate) fn lowest_routed_mark(&mut self) -> io::Result<Option<u32>> {
-        let mut marks = Vec::new();
-        self.any_rule(|rule| {
-            let [value, mask] =
-                [MARK, MARK_MASK].map(|kind| attribute(rule, kind).and_then(parse_u32).unwrap_or(0));
-            marks.extend(match value & mask {
-                0 => 1u32.checked_shl(mask.trailing_zeros()),
-                mark => Some(mark),
-            });
-            false
-        })?;
-        Ok(marks.into_iter().min())
+        Ok(self.rule_messages()?.iter().filter_map(lowest_mark).min())
     }
 
-    /// Whether the attributes of any rule satisfy `matches`.
-    fn any_rule(&mut self, mut matches: impl FnMut(&[u8]) -> bool) -> io::Result<bool> {
-        let mut found = false;
-        self.for_each_rule(|rule| found |= matches(rule.get(RULE_HEADER..).unwrap_or_default()))?;
-        Ok(found)
-    }
-
-    fn for_each_rule(&mut self, mut take: impl FnMut(&[u8])) -> io::Result<()> {
-        let mut question = NetlinkRequest::new(libc::RTM_GETRULE, libc::NLM_F_DUMP);
-        question.push_bytes(&[0; RULE_HEADER]);
-        let result = self.request_dump(question, |_, rule| take(rule));
-        match result {
+    fn rule_messages(&mut self) -> io::Result<Vec<RuleMessage>> {
+        match self.list(GetRule(RuleMessage::default()), parse_rule) {
             // The kernel does not support policy routing.
-            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
+            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(Vec::new()),
             result => result,
         }
     }
 }
 
-fn parse_rule(message: &[u8]) -> Option<RoutingRule> {
-    let (head, attributes) = message.split_at_checked(RULE_HEADER)?;
-    let number = |kind| attribute(attributes, kind).and_then(parse_u32).unwrap_or(0);
-    let is_inverted = parse_u32(&head[8..])? & INVERTED != 0;
-    [libc::AF_INET, libc::AF_INET6].contains(&head[0].into()).then(|| RoutingRule {
-        is_ipv6: i32::from(head[0]) == libc::AF_INET6,
-        priority: number(PRIORITY),
-        input: attribute(attributes, INPUT_INTERFACE).map(parse_c_string),
-        needs_mark: number(MARK) != 0 && !is_inverted,
-        is_vrf: attribute(attributes, VRF).is_some(),
-        is_local: head[4] == libc::RT_TABLE_LOCAL,
-        is_ours: attribute(attributes, PROTOCOL) == Some(&[ROUTE_PROTOCOL]),
-        is_blackhole: head[7] == BLACKHOLE,
-        destination: attribute(attributes, DESTINATION)
-            .and_then(|bytes| Some(<[u8; 4]>::try_from(bytes).ok()?.into())),
-    })
+fn parse_rule(message: &[u8]) -> Option<RuleMessage> {
+    let mut rule = RuleMessage::default();
+    rule.header = RuleHeader::parse(message).ok()?;
+    rule.attributes.extend(decode(&message[RULE_HEADER..], |it| match it.kind_bare() {
+        INPUT_INTERFACE => Ok(RuleAttribute::IifName(parse_c_string(it.value()))),
+        _ => RuleAttribute::parse(it),
+    }));
+    Some(rule)
+}
+
+fn routing_rule(RuleMessage { header, attributes, .. }: RuleMessage) -> Option<RoutingRule> {
+    let mut rule = RoutingRule {
+        is_ipv6: header.family == AddressFamily::Inet6,
+        is_local: header.table == libc::RT_TABLE_LOCAL,
+        is_blackhole: header.action == RuleAction::BlackHole,
+        ..RoutingRule::default()
+    };
+    for it in attributes {
+        match it {
+            RuleAttribute::Priority(priority) => rule.priority = priority,
+            RuleAttribute::IifName(name) => rule.input = Some(name),
+            RuleAttribute::FwMark(1..) => rule.needs_mark = !header.flags.contains(RuleFlags::Invert),
+            RuleAttribute::L3MDev => rule.is_vrf = true,
+            RuleAttribute::Protocol(protocol) => rule.is_ours = u8::from(protocol) == ROUTE_PROTOCOL,
+            RuleAttribute::Destination(IpAddr::V4(address)) => rule.destination = Some(address),
+            _ => {}
+        }
+    }
+    matches!(header.family, AddressFamily::Inet | AddressFamily::Inet6).then_some(rule)
+}
+
+/// Returns the lowest packet mark that `rule` treats differently from no mark.
+fn lowest_mark(rule: &RuleMessage) -> Option<u32> {
+    let (value, mask) = rule.attributes.iter().fold((0, 0), |(value, mask), it| match *it {
+        RuleAttribute::FwMark(value) => (value, mask),
+        RuleAttribute::FwMask(mask) => (value, mask),
+        _ => (value, mask),
+    });
+    match value & mask {
+        0 => 1u32.checked_shl(mask.trailing_zeros()),
+        mark => Some(mark),
+    }
 }

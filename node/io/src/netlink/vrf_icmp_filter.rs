@@ -75,9 +75,8 @@ impl VrfIcmpFilter {
     }
 
     fn count_rules(&self) -> io::Result<usize> {
-        let (mut netlink, mut count) = (Netlink::open_protocol(libc::NETLINK_NETFILTER)?, 0);
-        netlink.request_dump(rules_request(&self.table), |_, _| count += 1)?;
-        Ok(count)
+        let mut netlink = Netlink::open_protocol(libc::NETLINK_NETFILTER)?;
+        Ok(netlink.request_dump(&rules_request(&self.table), |_| Some(()))?.len())
     }
 
     fn replace(&self, rules: Vec<FilterRule>) -> io::Result<()> {

@@ -2,20 +2,24 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 use holdfast_dataplane::vrf::{DAEMON_MAC, VrfId};
-use nix::sys::socket::{self, MsgFlags, NetlinkAddr};
+use netlink_packet_core::DefaultNla;
+use netlink_packet_route::RouteNetlinkMessage::{self, DelLink, NewLink, NewNeighbour, NewRoute};
+use netlink_packet_route::link::LinkAttribute;
+use netlink_packet_route::neighbour::{NeighbourAttribute, NeighbourState};
+use netlink_packet_route::route::{
+    RouteAttribute, RouteFlags, RouteMessage, RouteProtocol, RouteScope, RouteType,
+};
 
-use super::nftables::{attributes, nul_terminated};
-use super::{Link, Netlink, NetlinkRequest, ROUTE_PROTOCOL, Route, family};
+use super::neighbours::neighbour_message;
+use super::nftables::nul_terminated;
+use super::{Link, Netlink, ROUTE_PROTOCOL, Route, attributes, family, link_message, route_message};
 
 /// IFLA_MACVLAN_MODE, and MACVLAN_MODE_PRIVATE: no frame passes from one macvlan to another.
 const MACVLAN_MODE: u16 = 1;
 const PRIVATE: u32 = 1;
-/// RTNH_F_ONLINK.
-const ON_LINK: u32 = 4;
 /// The metric that the kernel's documentation of VRFs recommends. Routing daemons treat it as the worst distance.
 const UNREACHABLE_METRIC: u32 = 4_278_198_272;
 /// The multicast groups for changes of links, and of the addresses and rules of both families.
@@ -42,19 +46,17 @@ fn next_hop(is_ipv6: bool) -> IpAddr {
 impl Netlink {
     /// Opens a socket for [`Self::wait_for_change`], which waits at most for `timeout`.
     pub(crate) fn watch_interfaces(timeout: Duration) -> io::Result<Self> {
-        let netlink = Self::open()?;
-        let groups = CHANGE_GROUPS.iter().map(|group| 1 << (group - 1)).sum();
-        socket::bind(netlink.socket.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
-        netlink.socket.set_read_timeout(Some(timeout))?;
+        let netlink = Self::open()?.subscribe(CHANGE_GROUPS.iter().map(|group| 1 << (group - 1)).sum())?;
+        netlink.set_timeout(timeout)?;
         Ok(netlink)
     }
 
     /// Returns whether an interface, an address or a rule may have changed.
     pub(crate) fn wait_for_change(&self) -> bool {
-        let receive =
-            |flags| socket::recv(self.socket.as_raw_fd(), &mut [0], flags) != Err(nix::Error::EAGAIN);
-        let has_changed = receive(MsgFlags::empty());
-        (0..NOTIFICATIONS_MAX).find(|_| !receive(MsgFlags::MSG_DONTWAIT));
+        let is_idle = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
+        let receive = |flags| !self.socket.recv(&mut [0], flags).is_err_and(is_idle);
+        let has_changed = receive(0);
+        (0..NOTIFICATIONS_MAX).find(|_| !receive(libc::MSG_DONTWAIT));
         has_changed
     }
 
@@ -66,111 +68,65 @@ impl Netlink {
         tap: &Link,
         master: &Link,
     ) -> io::Result<()> {
-        let mut request = link_request(libc::RTM_NEWLINK, CREATE, 0);
-        request.attribute(libc::IFLA_IFNAME, &nul_terminated(name));
-        request.attribute(libc::IFLA_ADDRESS, &vrf.mac());
-        request.attribute(libc::IFLA_LINK, &tap.index.to_ne_bytes());
-        request.attribute(libc::IFLA_MASTER, &master.index.to_ne_bytes());
         let data = attributes(&[(MACVLAN_MODE, PRIVATE.to_ne_bytes().to_vec())]);
         let info = [(libc::IFLA_INFO_KIND, nul_terminated("macvlan")), (libc::IFLA_INFO_DATA, data)];
-        request.attribute(libc::IFLA_LINKINFO, &attributes(&info));
-        self.execute(request)
+        let settings = vec![
+            LinkAttribute::IfName(name.to_owned()),
+            LinkAttribute::Address(vrf.mac().to_vec()),
+            LinkAttribute::Link(tap.index),
+            LinkAttribute::Controller(master.index),
+            LinkAttribute::Other(DefaultNla::new(libc::IFLA_LINKINFO, attributes(&info))),
+        ];
+        self.change(NewLink(link_message(0, settings)), CREATE)
     }
 
     pub(crate) fn remove_link(&mut self, interface: u32) -> io::Result<()> {
-        self.execute(link_request(libc::RTM_DELLINK, 0, interface))
+        self.change(DelLink(link_message(interface, Vec::new())), 0)
     }
 
     pub(crate) fn set_mtu(&mut self, interface: u32, mtu: u16) -> io::Result<()> {
-        let mut request = link_request(libc::RTM_NEWLINK, 0, interface);
-        request.attribute(libc::IFLA_MTU, &u32::from(mtu).to_ne_bytes());
-        self.execute(request)
+        self.change(NewLink(link_message(interface, vec![LinkAttribute::Mtu(mtu.into())])), 0)
     }
 
     /// Makes the packet threads the next hop on a macvlan interface. Returns whether the entry was missing.
     pub(crate) fn add_daemon_neighbour(&mut self, is_ipv6: bool, interface: u32) -> io::Result<bool> {
-        let request = |flags| {
-            let mut request = NetlinkRequest::new(libc::RTM_NEWNEIGH, flags);
-            request.push_bytes(&[family(next_hop(is_ipv6)), 0, 0, 0]);
-            request.push_bytes(&interface.to_ne_bytes());
-            request.push_bytes(&[libc::NUD_PERMANENT.to_ne_bytes(), [0, 0]].concat());
-            request.address(libc::NDA_DST, next_hop(is_ipv6));
-            request.attribute(libc::NDA_LLADDR, &DAEMON_MAC);
-            request
-        };
+        let mut neighbour = neighbour_message(interface, next_hop(is_ipv6));
+        neighbour.header.state = NeighbourState::Permanent;
+        neighbour.attributes.push(NeighbourAttribute::LinkLayerAddress(DAEMON_MAC.to_vec()));
+        let message = NewNeighbour(neighbour);
         // After a flush, traffic can have left an unresolved entry.
-        Ok(self.create(request(CREATE))? || self.execute(request(libc::NLM_F_REPLACE)).map(|()| false)?)
+        Ok(self.create(message.clone(), CREATE)?
+            || self.change(message, libc::NLM_F_REPLACE).map(|()| false)?)
     }
 
     /// Adds the last resort of a VRF's table. Without it, the kernel would continue with the main table.
     pub(crate) fn add_unreachable_default(&mut self, is_ipv6: bool, table: u32) -> io::Result<()> {
-        let mut request = NetlinkRequest::new(libc::RTM_NEWROUTE, CREATE);
-        request.push_bytes(&[
-            family(next_hop(is_ipv6)),
-            0,
-            0,
-            0,
-            0,
-            libc::RTPROT_BOOT,
-            0,
-            libc::RTN_UNREACHABLE,
-            0,
-            0,
-            0,
-            0,
-        ]);
-        request.attribute(libc::RTA_TABLE, &table.to_ne_bytes());
-        request.attribute(libc::RTA_PRIORITY, &UNREACHABLE_METRIC.to_ne_bytes());
-        self.create(request).map(drop)
+        let mut route = RouteMessage::default();
+        route.header.address_family = family(next_hop(is_ipv6));
+        route.header.protocol = RouteProtocol::Boot;
+        route.header.kind = RouteType::Unreachable;
+        route.attributes = vec![RouteAttribute::Table(table), RouteAttribute::Priority(UNREACHABLE_METRIC)];
+        self.create(NewRoute(route), CREATE).map(drop)
     }
 
     /// Adds or removes a route to subscribers through a macvlan interface. Repeating either is not an error.
     pub(crate) fn set_vrf_route(&mut self, route: &Route, is_wanted: bool) -> io::Result<()> {
-        let mut request = match is_wanted {
-            true => NetlinkRequest::new(libc::RTM_NEWROUTE, libc::NLM_F_CREATE),
-            false => NetlinkRequest::new(libc::RTM_DELROUTE, 0),
-        };
-        let to = route.to;
-        request.push_bytes(&[
-            family(to.addr()),
-            to.prefix_len(),
-            0,
-            0,
-            0,
-            ROUTE_PROTOCOL,
-            0,
-            libc::RTN_UNICAST,
-        ]);
+        let mut message = route_message(&Route { protocol: ROUTE_PROTOCOL, ..*route });
+        message.header.scope = RouteScope::Universe;
         // Linux needs this flag only for IPv4. Without it, BIRD logs an error for each IPv6 route.
-        request.push_bytes(&ON_LINK.to_ne_bytes());
-        request.address(libc::RTA_DST, to.network());
-        request.address(libc::RTA_GATEWAY, next_hop(to.addr().is_ipv6()));
-        for (kind, value) in [
-            (libc::RTA_OIF, route.interface),
-            (libc::RTA_TABLE, route.table),
-            (libc::RTA_PRIORITY, route.metric),
-        ] {
-            request.attribute(kind, &value.to_ne_bytes());
-        }
-        match self.create(request) {
-            Err(error) if !is_wanted && matches!(error.raw_os_error(), Some(libc::ESRCH | libc::ENODEV)) => {
-                Ok(())
-            }
-            result => result.map(drop),
+        message.header.flags = RouteFlags::OnLink;
+        message.attributes.push(RouteAttribute::Gateway(next_hop(route.to.addr().is_ipv6()).into()));
+        match is_wanted {
+            true => self.create(NewRoute(message), libc::NLM_F_CREATE).map(drop),
+            false => self.remove_route_if_present(message),
         }
     }
 
     /// Returns `false` if the object exists already.
-    fn create(&mut self, request: NetlinkRequest) -> io::Result<bool> {
-        match self.execute(request) {
+    fn create(&mut self, message: RouteNetlinkMessage, flags: libc::c_int) -> io::Result<bool> {
+        match self.change(message, flags) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
             result => result.map(|()| true),
         }
     }
-}
-
-fn link_request(kind: u16, flags: libc::c_int, interface: u32) -> NetlinkRequest {
-    let mut request = NetlinkRequest::new(kind, flags);
-    request.push_bytes([0, interface, 0, 0].map(u32::to_ne_bytes).as_flattened());
-    request
 }

@@ -83,10 +83,6 @@ fn query_attribute(
     let mut question = NetlinkRequest::new(family, 0);
     question.push_bytes(&[command, 1, 0, 0]);
     question.attribute(kind, value);
-    let mut found = None;
-    netlink.request_dump(question, |_, message| {
-        let attributes = message.get(COMMAND_HEADER..).unwrap_or_default();
-        found = attribute(attributes, wanted).map(<[u8]>::to_vec);
-    })?;
-    Ok(found)
+    let read = |message: &[u8]| attribute(message.get(COMMAND_HEADER..)?, wanted).map(<[u8]>::to_vec);
+    Ok(netlink.request_dump(&question, read)?.pop())
 }
