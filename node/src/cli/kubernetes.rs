@@ -13,9 +13,7 @@ pub(super) use secrets::secrets;
 use super::{CliError, output};
 
 /// Runs `work` with an API client for this pod's service account, and prints the message that it returns.
-fn run_in_pod(work: impl AsyncFnOnce(&KubernetesClient) -> Result<String, String>) -> Result<(), CliError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| CliError::Failure(error.to_string()))?;
-    let done = runtime.block_on(async { work(&KubernetesClient::from_pod_environment()?).await });
+fn run_in_pod(work: impl FnOnce(&KubernetesClient) -> Result<String, String>) -> Result<(), CliError> {
+    let done = KubernetesClient::from_pod_environment().and_then(|api| work(&api));
     output::print(done.map_err(CliError::Failure)?)
 }

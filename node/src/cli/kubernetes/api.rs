@@ -6,30 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_config::values::pem;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Bytes;
-use hyper::client::conn::http1;
-use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
+use ureq::http::{Method, Request, StatusCode};
+use ureq::tls::{Certificate, TlsConfig};
+use ureq::{Agent, AsSendBody};
 use zeroize::Zeroizing;
 
 /// The directory in which Kubernetes mounts the pod's service account.
 const SERVICE_ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum size of a response. A Secret holds at most 1 MiB, and is sent in base64.
-const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// A Kubernetes API client with the permissions of this pod's service account.
 pub(crate) struct KubernetesClient {
-    host: String,
-    port: u16,
-    tls: Arc<ClientConfig>,
+    agent: Agent,
+    /// The API server's host and port.
+    server: String,
     namespace: String,
     token: Zeroizing<String>,
 }
@@ -52,21 +45,21 @@ impl KubernetesClient {
             })?;
             Ok::<_, String>(text.trim().to_owned())
         };
-        let mut roots = RootCertStore::empty();
-        for certificate in pem::certificates(&Path::new(SERVICE_ACCOUNT_DIR).join("ca.crt"))? {
-            roots.add(certificate).map_err(|error| error.to_string())?;
-        }
-        let tls =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-                .with_safe_default_protocol_versions()
-                .map_err(|error| error.to_string())?
-                .with_root_certificates(roots)
-                .with_no_client_auth();
-        let port = variable("KUBERNETES_SERVICE_PORT")?;
+        let roots = pem::certificates(&Path::new(SERVICE_ACCOUNT_DIR).join("ca.crt"))?;
+        let tls = TlsConfig::builder()
+            .root_certs(roots.iter().map(|root| Certificate::from_der(root).to_owned()).into())
+            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+        // The token goes only to the API server, so proxies and redirects are off.
+        let config = Agent::config_builder()
+            .tls_config(tls.build())
+            .proxy(None)
+            .max_redirects(0)
+            .http_status_as_error(false)
+            .timeout_global(Some(REQUEST_TIMEOUT));
+        let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
         Ok(Self {
-            host: variable("KUBERNETES_SERVICE_HOST")?,
-            port: port.parse().map_err(|_| format!("KUBERNETES_SERVICE_PORT is not a valid port: {port}"))?,
-            tls: Arc::new(tls),
+            agent: config.build().into(),
+            server: if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") },
             namespace: read("namespace")?,
             token: Zeroizing::new(read("token")?),
         })
@@ -78,8 +71,8 @@ impl KubernetesClient {
     }
 
     /// Reads an object. Returns `None` if it does not exist.
-    pub(super) async fn read(&self, path: &str) -> Result<Option<Value>, String> {
-        match self.request_with_timeout(Method::GET, path, None).await? {
+    pub(super) fn read(&self, path: &str) -> Result<Option<Value>, String> {
+        match self.request(Method::GET, path, ())? {
             (StatusCode::OK, object) => Ok(Some(object)),
             (StatusCode::NOT_FOUND, _) => Ok(None),
             (status, answer) => Err(rejection_message("read", path, status, &answer)),
@@ -87,66 +80,42 @@ impl KubernetesClient {
     }
 
     /// Creates an object in the collection at `path`.
-    pub(super) async fn create(&self, path: &str, object: &Value) -> Result<(), String> {
-        match self.request_with_timeout(Method::POST, path, Some(object)).await? {
+    pub(super) fn create(&self, path: &str, object: &Value) -> Result<(), String> {
+        match self.request(Method::POST, path, object.to_string())? {
             (StatusCode::CREATED, _) => Ok(()),
             (status, answer) => Err(rejection_message("create an object in", path, status, &answer)),
         }
     }
 
     /// Deletes an object without a grace period. Succeeds if the object no longer exists.
-    pub(super) async fn delete(&self, path: &str) -> Result<(), String> {
+    pub(super) fn delete(&self, path: &str) -> Result<(), String> {
         let at_once = json!({ "apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0 });
-        match self.request_with_timeout(Method::DELETE, path, Some(&at_once)).await? {
+        match self.request(Method::DELETE, path, at_once.to_string())? {
             (StatusCode::OK | StatusCode::ACCEPTED | StatusCode::NOT_FOUND, _) => Ok(()),
             (status, answer) => Err(rejection_message("delete", path, status, &answer)),
         }
     }
 
-    async fn request_with_timeout(
+    fn request(
         &self,
         method: Method,
         path: &str,
-        body: Option<&Value>,
+        body: impl AsSendBody,
     ) -> Result<(StatusCode, Value), String> {
-        timeout(REQUEST_TIMEOUT, self.send_request(method, path, body)).await.unwrap_or_else(|_| {
-            Err(format!("the request to the Kubernetes API server at {} timed out", self.host))
+        let send = || {
+            let request = Request::builder()
+                .method(method)
+                .uri(format!("https://{}{path}", self.server))
+                .header("Authorization", format!("Bearer {}", *self.token))
+                .header("Accept", "application/json")
+                .header("Content-Type", "application/json");
+            let mut answer = self.agent.run(request.body(body)?)?;
+            let text = answer.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec()?;
+            Ok((answer.status(), serde_json::from_slice(&text).unwrap_or_default()))
+        };
+        send().map_err(|error: ureq::Error| {
+            format!("the request to the Kubernetes API server at {} failed: {error}", self.server)
         })
-    }
-
-    async fn send_request(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-    ) -> Result<(StatusCode, Value), String> {
-        let away = |error: &dyn std::fmt::Display| {
-            format!("the request to the Kubernetes API server at {} failed: {error}", self.host)
-        };
-        let tcp = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(|error| away(&error))?;
-        let name = ServerName::try_from(self.host.clone()).map_err(|error| away(&error))?;
-        let tls = TlsConnector::from(self.tls.clone()).connect(name, tcp);
-        let stream = TokioIo::new(tls.await.map_err(|error| away(&error))?);
-        let (mut sender, connection) = http1::handshake(stream).await.map_err(|error| away(&error))?;
-        tokio::spawn(connection);
-        let host = match self.host.contains(':') {
-            true => format!("[{}]", self.host),
-            false => self.host.clone(),
-        };
-        let request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header("Host", host)
-            .header("Authorization", format!("Bearer {}", *self.token))
-            .header("Accept", "application/json")
-            .header("Content-Type", "application/json")
-            .body(Full::new(Bytes::from(body.map_or_else(String::new, Value::to_string))))
-            .map_err(|error| away(&error))?;
-        let answer = sender.send_request(request).await.map_err(|error| away(&error))?;
-        let status = answer.status();
-        let text = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect().await;
-        let text = text.map_err(|error| away(&error))?.to_bytes();
-        Ok((status, serde_json::from_slice(&text).unwrap_or_default()))
     }
 }
 

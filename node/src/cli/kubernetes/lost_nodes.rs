@@ -4,11 +4,11 @@
 //! Kubernetes never replaces a pod on an unresponsive node, and a pod whose volume is a local disk of that node cannot
 //! run anywhere else.
 
-use std::time::Duration;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 
 use super::api::KubernetesClient;
 use super::run_in_pod;
@@ -32,30 +32,30 @@ pub(crate) struct LostNodesArgs {
 
 /// Deletes the pods on the lost Kubernetes nodes, and the claims to local volumes of those nodes.
 pub(crate) fn lost(args: &LostNodesArgs) -> Result<(), CliError> {
-    run_in_pod(async |api| delete_stranded_resources(args, api).await)
+    run_in_pod(|api| delete_stranded_resources(args, api))
 }
 
-async fn delete_stranded_resources(
+fn delete_stranded_resources(
     LostNodesArgs { name, nodes }: &LostNodesArgs,
     api: &KubernetesClient,
 ) -> Result<String, String> {
     let members: Vec<MemberResourcePaths> =
         (0..MEMBERS_MAX).map(|number| MemberResourcePaths::new(api, name, number)).collect();
     for node in nodes {
-        if !stranded_resources(api, &members, node).await?.is_empty() {
-            wait_until_not_ready(api, node).await?;
+        if !stranded_resources(api, &members, node)?.is_empty() {
+            wait_until_not_ready(api, node)?;
         }
     }
     // Query again: a member may have started on another node during the wait.
     let (mut present, mut lost) = (0, Vec::new());
     for member in &members {
-        present += usize::from(api.read(&member.claim).await?.is_some());
+        present += usize::from(api.read(&member.claim)?.is_some());
     }
     for node in nodes {
-        lost.extend(stranded_resources(api, &members, node).await?);
+        lost.extend(stranded_resources(api, &members, node)?);
     }
     let disks = lost.iter().filter(|path| path.contains("/persistentvolumeclaims/")).count();
-    if disks * 2 >= present && disks > 0 && !has_ready_survivor(api, &members, &lost).await? {
+    if disks * 2 >= present && disks > 0 && !has_ready_survivor(api, &members, &lost)? {
         return Err(format!(
             "{disks} of {present} members would lose their volumes, and the cluster would lose its quorum; \
              bring some of these Kubernetes nodes back, or first run \"holdfast cluster promote\" in a \
@@ -63,7 +63,7 @@ async fn delete_stranded_resources(
         ));
     }
     for path in &lost {
-        api.delete(path).await?;
+        api.delete(path)?;
     }
     Ok(match lost.as_slice() {
         [] => "no member has a pod or a volume on these Kubernetes nodes".to_owned(),
@@ -73,27 +73,27 @@ async fn delete_stranded_resources(
 
 /// Returns whether a surviving member is ready, which requires a quorum. Without the lost members, it has one
 /// only after `holdfast cluster promote`.
-async fn has_ready_survivor(
+fn has_ready_survivor(
     api: &KubernetesClient,
     members: &[MemberResourcePaths],
     lost: &[String],
 ) -> Result<bool, String> {
     for member in members.iter().filter(|member| !lost.contains(&member.pod)) {
-        if api.read(&member.pod).await?.is_some_and(|pod| is_ready(&pod)) {
+        if api.read(&member.pod)?.is_some_and(|pod| is_ready(&pod)) {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-async fn stranded_resources(
+fn stranded_resources(
     api: &KubernetesClient,
     members: &[MemberResourcePaths],
     node: &str,
 ) -> Result<Vec<String>, String> {
     let mut left = Vec::new();
     for member in members {
-        left.extend(member.stranded_on(api, node).await?);
+        left.extend(member.stranded_on(api, node)?);
     }
     Ok(left)
 }
@@ -114,14 +114,14 @@ impl MemberResourcePaths {
 
     /// Returns the API paths of this member's resources that are tied to `node`. The claim to a local volume
     /// is listed before the pod that uses it.
-    async fn stranded_on(&self, api: &KubernetesClient, node: &str) -> Result<Vec<String>, String> {
-        let claim = api.read(&self.claim).await?;
+    fn stranded_on(&self, api: &KubernetesClient, node: &str) -> Result<Vec<String>, String> {
+        let claim = api.read(&self.claim)?;
         let volume = claim.as_ref().and_then(|claim| claim["spec"]["volumeName"].as_str());
         let volume = match volume {
-            Some(volume) => api.read(&format!("/api/v1/persistentvolumes/{volume}")).await?,
+            Some(volume) => api.read(&format!("/api/v1/persistentvolumes/{volume}"))?,
             None => None,
         };
-        let pod = api.read(&self.pod).await?;
+        let pod = api.read(&self.pod)?;
         let has_disk = volume.is_some_and(|volume| is_local_volume_of(&volume, node));
         let on_node = pod.as_ref().is_some_and(|pod| pod["spec"]["nodeName"] == node);
         let claim = has_disk.then(|| self.claim.clone());
@@ -132,16 +132,16 @@ impl MemberResourcePaths {
 }
 
 /// Waits until `node` is no longer ready. Kubernetes takes almost a minute to detect a failed node.
-async fn wait_until_not_ready(api: &KubernetesClient, node: &str) -> Result<(), String> {
+fn wait_until_not_ready(api: &KubernetesClient, node: &str) -> Result<(), String> {
     let until = Instant::now() + NOT_READY_TIMEOUT;
-    while api.read(&format!("/api/v1/nodes/{node}")).await?.is_some_and(|node| is_ready(&node)) {
+    while api.read(&format!("/api/v1/nodes/{node}"))?.is_some_and(|node| is_ready(&node)) {
         if Instant::now() > until {
             return Err(format!(
                 "the Kubernetes node {node} is ready and hosts members, so it is not lost; remove it from \
                  lostNodes. To move members off a working node, use \"kubectl drain\""
             ));
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(POLL_INTERVAL);
     }
     Ok(())
 }

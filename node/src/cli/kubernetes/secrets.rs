@@ -40,18 +40,18 @@ pub(crate) fn secrets(args: &SecretsArgs) -> Result<(), CliError> {
             args.id
         )));
     }
-    run_in_pod(async |api| create_missing_secrets(args, api).await)
+    run_in_pod(|api| create_missing_secrets(args, api))
 }
 
-async fn create_missing_secrets(args: &SecretsArgs, api: &KubernetesClient) -> Result<String, String> {
+fn create_missing_secrets(args: &SecretsArgs, api: &KubernetesClient) -> Result<String, String> {
     let name = &args.name;
-    if read(api, name).await?.is_some() {
+    if read(api, name)?.is_some() {
         return Ok(format!("the Secret {name} already exists and was not changed"));
     }
     let failed = |error: rcgen::Error| format!("cannot create the certificates: {error}");
     let validity = Validity::starting_at(OffsetDateTime::now_utc());
     let ca_name = format!("{name}-ca");
-    let authority = match read(api, &ca_name).await? {
+    let authority = match read(api, &ca_name)? {
         Some(ca) => {
             let part =
                 |key: &str| ca.get(key).ok_or_else(|| format!("the Secret {ca_name} does not contain {key}"));
@@ -63,7 +63,7 @@ async fn create_missing_secrets(args: &SecretsArgs, api: &KubernetesClient) -> R
             let ca = authority.issued();
             let parts =
                 [("ca.pem".to_owned(), Zeroizing::new(ca.certificate)), ("ca.key".to_owned(), ca.key)];
-            create(api, &ca_name, parts.into()).await?;
+            create(api, &ca_name, parts.into())?;
             authority
         }
     };
@@ -73,7 +73,7 @@ async fn create_missing_secrets(args: &SecretsArgs, api: &KubernetesClient) -> R
         parts.insert(format!("node-{node}.pem"), Zeroizing::new(issued.certificate));
         parts.insert(format!("node-{node}.key"), issued.key);
     }
-    create(api, name, parts).await?;
+    create(api, name, parts)?;
     Ok(format!(
         "created the Secret {name} with certificates for {} members, valid until {}; the CA's key is in the \
          Secret {ca_name}",
@@ -86,15 +86,15 @@ async fn create_missing_secrets(args: &SecretsArgs, api: &KubernetesClient) -> R
 type SecretData = BTreeMap<String, Zeroizing<String>>;
 
 /// Reads a Secret. Returns `None` if it does not exist.
-async fn read(api: &KubernetesClient, name: &str) -> Result<Option<SecretData>, String> {
-    let secret = api.read(&api.namespaced_path(&format!("secrets/{name}"))).await?;
+fn read(api: &KubernetesClient, name: &str) -> Result<Option<SecretData>, String> {
+    let secret = api.read(&api.namespaced_path(&format!("secrets/{name}")))?;
     let parts = secret.map(|secret| {
         decode(&secret).ok_or_else(|| format!("the Secret {name} contains data that is not UTF-8 text"))
     });
     parts.transpose()
 }
 
-async fn create(api: &KubernetesClient, name: &str, parts: SecretData) -> Result<(), String> {
+fn create(api: &KubernetesClient, name: &str, parts: SecretData) -> Result<(), String> {
     let parts: BTreeMap<&str, &str> = parts.iter().map(|(key, text)| (key.as_str(), text.as_str())).collect();
     let secret = json!({
         "apiVersion": "v1",
@@ -102,7 +102,7 @@ async fn create(api: &KubernetesClient, name: &str, parts: SecretData) -> Result
         "metadata": { "name": name, "labels": { "app.kubernetes.io/part-of": "holdfast" } },
         "stringData": parts,
     });
-    api.create(&api.namespaced_path("secrets"), &secret).await
+    api.create(&api.namespaced_path("secrets"), &secret)
 }
 
 fn decode(secret: &Value) -> Option<SecretData> {

@@ -3,7 +3,7 @@
 //! A log line's target is its module path, except for the subscriber and audit logs, which name theirs.
 
 use tracing::Level;
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 
 /// The short targets that the manual shows, and the modules that each selects.
 const GROUPS: [(&str, &[&str]); 2] = [
@@ -31,6 +31,8 @@ pub(super) fn filter(level: &str) -> Targets {
     });
     // The last directive for a target applies.
     let all = Targets::from_iter(of_groups).with_targets(&given).with_target(WEB_AUDIT, Level::INFO);
+    // ureq turns on the log of rustls, whose warnings have no rate limit although any TLS client can cause them.
+    let all = all.with_target("rustls", LevelFilter::OFF);
     given.default_level().into_iter().fold(all, Targets::with_default)
 }
 
