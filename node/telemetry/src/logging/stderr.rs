@@ -2,18 +2,21 @@
 //!
 //! After [`detach`], lines go into a bounded queue, and one thread writes them. If journald hangs or the
 //! log's disk stalls, only that thread blocks, and further lines are dropped and counted.
+//!
+//! `tracing-appender` is not used, because its guard prints to standard output if the queue is full at exit. Under
+//! systemd that is the same stalled socket, so the process would never end.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::collections::VecDeque;
-use std::io::{self, Write};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Condvar, Mutex, MutexGuard, Once, PoisonError};
+use std::io::{self, BufWriter, Write};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
+use crossbeam_channel::{Receiver, Sender};
 use nix::sys::signal::{SigSet, SigmaskHow};
 
-/// Capacity of the queue in bytes, which is about 20,000 lines.
-const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Capacity of the queue.
+const QUEUE_LINES_MAX: usize = 20_000;
 /// How long an exiting process waits for the reader.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Lines share a write up to this size (`PIPE_BUF`). The parent process uses the same descriptor, and longer
@@ -23,8 +26,8 @@ const WRITE_BYTES_MAX: usize = 4_096;
 const BUSY_WRITES: u32 = 100;
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
-static QUEUE: LogLineQueue = LogLineQueue::new();
-static IS_DETACHED: AtomicBool = AtomicBool::new(false);
+static QUEUE: OnceLock<Sender<Entry>> = OnceLock::new();
+static DROPPED: AtomicU64 = AtomicU64::new(0);
 
 /// Writes whole lines to standard error, through the queue if there is one.
 #[derive(Clone, Copy, Debug)]
@@ -32,9 +35,9 @@ pub struct Stderr;
 
 impl Write for Stderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        match IS_DETACHED.load(Relaxed) {
-            true => QUEUE.push(line),
-            false => io::stderr().write_all(line)?,
+        match QUEUE.get() {
+            Some(queue) => push(queue, line),
+            None => io::stderr().write_all(line)?,
         }
         Ok(line.len())
     }
@@ -56,9 +59,11 @@ pub fn detach() {
         // The thread inherits this mask. It must not receive signals that the main thread reads from a descriptor.
         let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK);
         let thread = std::thread::Builder::new().name("log".into());
-        let started = thread.spawn(|| QUEUE.serve(io::stderr()));
+        let (queue, entries) = crossbeam_channel::bounded(QUEUE_LINES_MAX);
+        if thread.spawn(|| serve(entries, io::stderr())).is_ok() {
+            let _ = QUEUE.set(queue);
+        }
         let _ = mask.and_then(|mask| mask.thread_set_mask());
-        IS_DETACHED.store(started.is_ok(), Relaxed);
         std::panic::set_hook(Box::new(|panic| {
             let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
             line(format_args!("thread '{}' {panic}", thread.name().unwrap_or("unnamed")));
@@ -75,103 +80,64 @@ pub struct FlushOnExit;
 
 impl Drop for FlushOnExit {
     fn drop(&mut self) {
-        QUEUE.flush(FLUSH_TIMEOUT);
+        if let Some(queue) = QUEUE.get() {
+            flush(queue, FLUSH_TIMEOUT);
+        }
     }
 }
 
 /// Lines that were dropped because the queue was full.
 pub(super) fn dropped() -> u64 {
-    QUEUE.dropped.load(Relaxed)
+    DROPPED.load(Relaxed)
 }
 
-struct LogLineQueue {
-    waiting: Mutex<PendingLines>,
-    changed: Condvar,
-    dropped: AtomicU64,
+enum Entry {
+    Line(Vec<u8>),
+    /// Asks for a reply once all earlier lines are written.
+    Flush(Sender<()>),
 }
 
-struct PendingLines {
-    lines: VecDeque<Vec<u8>>,
-    /// The total size of the pending lines, including those that are being written.
-    bytes: usize,
-    /// Whether the writer thread needs a notification for the next line.
-    is_writer_waiting: bool,
+fn push(queue: &Sender<Entry>, line: &[u8]) {
+    if queue.try_send(Entry::Line(line.to_vec())).is_err() {
+        DROPPED.fetch_add(1, Relaxed);
+    }
 }
 
-impl LogLineQueue {
-    const fn new() -> Self {
-        Self {
-            waiting: Mutex::new(PendingLines { lines: VecDeque::new(), bytes: 0, is_writer_waiting: false }),
-            changed: Condvar::new(),
-            dropped: AtomicU64::new(0),
+fn flush(queue: &Sender<Entry>, timeout: Duration) {
+    let ((reply, written), deadline) = (crossbeam_channel::bounded(1), Instant::now() + timeout);
+    if queue.send_deadline(Entry::Flush(reply), deadline).is_ok() {
+        let _ = written.recv_deadline(deadline);
+    }
+}
+
+/// Writes the queued lines to `output`.
+fn serve(entries: Receiver<Entry>, output: impl Write) {
+    // `BufWriter` writes what it holds before a line that does not fit, so it never splits a line.
+    let mut output = BufWriter::with_capacity(WRITE_BYTES_MAX, output);
+    let (mut second, mut writes, mut reported) = (Instant::now(), 0, 0);
+    for entry in &entries {
+        match entry {
+            Entry::Line(line) => drop(output.write_all(&line)),
+            Entry::Flush(reply) => drop((output.flush(), reply.send(()))),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PendingLines> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn push(&self, line: &[u8]) {
-        let mut waiting = self.lock();
-        if waiting.bytes + line.len() > QUEUE_BYTES_MAX {
-            self.dropped.fetch_add(1, Relaxed);
-            return;
+        if !entries.is_empty() {
+            continue;
         }
-        waiting.bytes += line.len();
-        waiting.lines.push_back(line.to_vec());
-        if std::mem::take(&mut waiting.is_writer_waiting) {
-            drop(waiting);
-            self.changed.notify_all();
+        let _ = output.flush();
+        let lines = dropped() - reported;
+        if lines > 0 {
+            reported += lines;
+            tracing::warn!(
+                lines,
+                "log lines were dropped because the log was not read; check journald or the log collector"
+            );
         }
-    }
-
-    fn flush(&self, timeout: Duration) {
-        drop(self.changed.wait_timeout_while(self.lock(), timeout, |waiting| waiting.bytes > 0));
-    }
-
-    /// Waits for a line, and returns as many whole lines as fit into one write.
-    fn take_lines(&self) -> Vec<u8> {
-        let waiting = self.changed.wait_while(self.lock(), |waiting| {
-            waiting.is_writer_waiting = waiting.lines.is_empty();
-            waiting.is_writer_waiting
-        });
-        let lines = &mut waiting.unwrap_or_else(PoisonError::into_inner).lines;
-        let mut text = lines.pop_front().unwrap_or_default();
-        while let Some(line) = lines.pop_front_if(|line| text.len() + line.len() <= WRITE_BYTES_MAX) {
-            text.extend(line);
+        if second.elapsed() >= Duration::from_secs(1) {
+            (second, writes) = (Instant::now(), 0);
         }
-        text
-    }
-
-    /// Writes the queued lines to `output` forever.
-    fn serve(&self, mut output: impl Write) -> ! {
-        let mut reported = 0;
-        let (mut second, mut writes) = (Instant::now(), 0);
-        loop {
-            let text = self.take_lines();
-            let _ = output.write_all(&text);
-            if second.elapsed() >= Duration::from_secs(1) {
-                (second, writes) = (Instant::now(), 0);
-            }
-            writes += 1;
-            let mut waiting = self.lock();
-            waiting.bytes -= text.len();
-            if waiting.bytes > 0 {
-                continue;
-            }
-            drop(waiting);
-            self.changed.notify_all();
-            let lines = self.dropped.load(Relaxed) - reported;
-            if lines > 0 {
-                reported += lines;
-                tracing::warn!(
-                    lines,
-                    "log lines were dropped because the log was not read; check journald or the log collector"
-                );
-            }
-            if writes > BUSY_WRITES {
-                std::thread::sleep(BUSY_PAUSE);
-            }
+        writes += 1;
+        if writes > BUSY_WRITES {
+            std::thread::sleep(BUSY_PAUSE);
         }
     }
 }
@@ -184,26 +150,39 @@ mod tests {
 
     #[test]
     fn full_log_queue_drops_new_lines_without_blocking() {
-        static QUEUE: LogLineQueue = LogLineQueue::new();
         const LINES: u64 = 100_000;
+        let (queue, entries) = crossbeam_channel::bounded(QUEUE_LINES_MAX);
         let (reader, writer) = io::pipe().expect("a pipe");
         for number in 0..LINES {
-            QUEUE.push(format!("{number:099}\n").as_bytes());
+            push(&queue, format!("{number:099}\n").as_bytes());
         }
-        let kept = LINES - QUEUE.dropped.load(Relaxed);
-        assert_eq!(kept, QUEUE_BYTES_MAX as u64 / 100);
-        std::thread::spawn(|| QUEUE.serve(writer));
-        QUEUE.flush(Duration::from_millis(10));
+        let kept = LINES - dropped();
+        assert_eq!(kept, QUEUE_LINES_MAX as u64);
+        std::thread::spawn(|| serve(entries, writer));
+        flush(&queue, Duration::from_millis(10));
         let numbers = BufReader::new(reader).lines().map(|line| line.expect("a line").parse::<u64>());
         assert!(numbers.take(kept as usize).eq((0..kept).map(Ok)));
     }
 
     #[test]
     fn whole_lines_share_a_write_that_stays_atomic() {
-        let queue = LogLineQueue::new();
-        for bytes in [4_000, 96, 1, 5_000, 2] {
-            queue.push(&vec![b'x'; bytes]);
+        struct Sizes(Vec<usize>);
+        impl Write for Sizes {
+            fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+                self.0.push(text.len());
+                Ok(text.len())
+            }
+
+            fn flush(&mut self) -> io::Result<()> {
+                Ok(())
+            }
         }
-        assert_eq!([(); 4].map(|()| queue.take_lines().len()), [4_096, 1, 5_000, 2]);
+        let ((queue, entries), mut sizes) = (crossbeam_channel::unbounded(), Sizes(Vec::new()));
+        for bytes in [4_000, 96, 1, 5_000, 2] {
+            push(&queue, &vec![b'x'; bytes]);
+        }
+        drop(queue);
+        serve(entries, &mut sizes);
+        assert_eq!(sizes.0, [4_096, 1, 5_000, 2]);
     }
 }
