@@ -2,17 +2,14 @@
 //! which every user of the host can read.
 
 use std::fs::File;
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, Read};
 use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
-
-use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, tcgetattr, tcsetattr};
 
 use super::CliError;
 
 /// The maximum number of bytes to read. A password must be shorter than this.
 const READ_BYTES_MAX: usize = 1024;
-const CTRL_C: u8 = 3;
 
 /// Reads the password from `file` if one is given, and otherwise from the environment variable. An empty
 /// variable is treated as unset.
@@ -37,32 +34,10 @@ pub(crate) fn read_from_terminal(prompt: &str) -> Result<Option<Vec<u8>>, CliErr
     if !io::stdin().is_terminal() {
         return Ok(None);
     }
-    let failure =
-        |error: io::Error| CliError::Failure(format!("cannot read the password from the terminal: {error}"));
-    let _ = write!(io::stderr(), "{prompt}");
-    let typed = read_hidden().map_err(failure)?;
-    if typed.last() == Some(&CTRL_C) {
-        let _ = writeln!(io::stderr());
-        return Err(CliError::Failure("interrupted".to_owned()));
+    match rpassword::prompt_password(prompt) {
+        Ok(typed) => Ok(Some(typed.into_bytes())),
+        Err(error) => Err(CliError::Failure(format!("cannot read the password from the terminal: {error}"))),
     }
-    Ok(Some(without_line_end(typed)))
-}
-
-/// Reads one line with echo turned off. Ctrl-C ends the line instead of killing the process, so that the
-/// terminal settings are always restored.
-fn read_hidden() -> io::Result<Vec<u8>> {
-    let stdin = io::stdin();
-    let before = tcgetattr(&stdin)?;
-    let mut hidden = before.clone();
-    hidden.local_flags.remove(LocalFlags::ECHO | LocalFlags::ISIG);
-    hidden.local_flags.insert(LocalFlags::ECHONL);
-    hidden.control_chars[SpecialCharacterIndices::VEOL as usize] = CTRL_C;
-    tcsetattr(&stdin, SetArg::TCSAFLUSH, &hidden)?;
-    let mut line = vec![0; READ_BYTES_MAX];
-    let read = stdin.lock().read(&mut line);
-    tcsetattr(&stdin, SetArg::TCSAFLUSH, &before)?;
-    line.truncate(read?);
-    Ok(line)
 }
 
 /// Removes the trailing newline that editors add to a file.
