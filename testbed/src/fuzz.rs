@@ -107,10 +107,9 @@ fn parse_target(name: &str) -> Result<Target, String> {
 
 fn mutate(target: Target, seed: u64, extent: FuzzBudget) -> Result<(), String> {
     let runs = mutation::fuzz(target, &seeds::of(target)?, seed, extent).map_err(|input| {
-        let (name, hex) = (target.name, input.iter().map(|byte| format!("{byte:02x}")));
+        let (name, hex) = (target.name, hex::encode(input));
         format!(
-            "the target panicked with --seed {seed}; add this input to testbed/fuzz/seeds/{name}.hex:\n{}",
-            hex.collect::<String>()
+            "the target panicked with --seed {seed}; add this input to testbed/fuzz/seeds/{name}.hex:\n{hex}"
         )
     })?;
     println!("{RUNS} {runs}");

@@ -137,7 +137,7 @@ fn mppe_keys_never_appear_in_logs_traces_or_command_output() {
     let stored = fs::read(cluster.path(&format!("1/segment-{:020}", 1))).expect("the Raft log");
     for key in caller.lac.first().client.mppe().expect("MS-CHAPv2 was used").0 {
         assert!(stored.windows(key.len()).any(|part| part == key), "these are not the session's keys");
-        let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(key);
         let decimal = key.map(|byte| byte.to_string()).join(",");
         let escaped = key.escape_ascii().to_string().to_lowercase().replace([' ', ':'], "");
         for form in [hex, decimal, escaped] {

@@ -16,7 +16,7 @@ const TOKEN_PREFIX: &str = "hft_";
 
 /// Generates a token with 256 random bits.
 pub fn new_token() -> String {
-    format!("{TOKEN_PREFIX}{}", hexadecimal(&rand::random::<[u8; 32]>()))
+    format!("{TOKEN_PREFIX}{}", hex::encode(rand::random::<[u8; 32]>()))
 }
 
 /// Returns the `token_hash` of a token.
@@ -31,7 +31,7 @@ pub fn hash_token_with(token: &str, limits: &AccountLimits) -> String {
 
 /// Returns the `password_hash` of a password, with a new salt.
 pub fn hash_password(password: &[u8], iterations: NonZeroU32) -> String {
-    let salt = &hexadecimal(&rand::random::<[u8; 16]>());
+    let salt = &hex::encode(rand::random::<[u8; 16]>());
     derive(password, PasswordHash { iterations, salt })
 }
 
@@ -54,21 +54,17 @@ pub(super) fn verify_password(hash: Option<&Secret>, password: &[u8]) -> bool {
 }
 
 pub(super) fn sha256(text: &str) -> String {
-    hexadecimal(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
+    hex::encode(digest::digest(&digest::SHA256, text.as_bytes()))
 }
 
 pub(super) fn hmac_sha256(key: &Secret, text: &str) -> String {
-    hexadecimal(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.expose()), text.as_bytes()).as_ref())
+    hex::encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.expose()), text.as_bytes()))
 }
 
 fn derive(password: &[u8], PasswordHash { iterations, salt }: PasswordHash<'_>) -> String {
     let mut derived = [0; digest::SHA256_OUTPUT_LEN];
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt.as_bytes(), password, &mut derived);
-    format!("{PASSWORD_SCHEME}:{iterations}:{salt}:{}", hexadecimal(&derived))
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    format!("{PASSWORD_SCHEME}:{iterations}:{salt}:{}", hex::encode(derived))
 }
 
 #[cfg(test)]

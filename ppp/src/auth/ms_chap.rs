@@ -107,7 +107,7 @@ fn authenticator_response(hash: &[u8; 16], nt_response: &[u8; 24], challenge: &[
         Sha1::new().chain_update(*hash_hash).chain_update(nt_response).chain_update(SIGNING).finalize();
     let second = Sha1::new().chain_update(first).chain_update(challenge).chain_update(PADDING).finalize();
     let mut text = b"S=".to_vec();
-    text.extend(second.iter().flat_map(|octet| format!("{octet:02X}").into_bytes()));
+    text.extend(hex::encode_upper(second).bytes());
     text
 }
 
@@ -115,7 +115,7 @@ fn authenticator_response(hash: &[u8; 16], nt_response: &[u8; 24], challenge: &[
 /// field.
 pub(crate) fn failure_message(error: u16, challenge: &[u8], text: &[u8]) -> Vec<u8> {
     let mut message = format!("E={error} R=0 C=").into_bytes();
-    message.extend(challenge.iter().flat_map(|octet| format!("{octet:02X}").into_bytes()));
+    message.extend(hex::encode_upper(challenge).bytes());
     message.extend_from_slice(b" V=3 M=");
     message.extend_from_slice(text);
     message

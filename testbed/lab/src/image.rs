@@ -142,7 +142,7 @@ fn recipe_hash() -> String {
 pub(crate) fn hash_of<'a>(recipe: impl Iterator<Item = &'a str>) -> String {
     let mut hash = Md5::new();
     recipe.for_each(|text| hash.update(text));
-    hash.finalize().iter().take(6).map(|octet| format!("{octet:02x}")).collect()
+    hex::encode(&hash.finalize()[..6])
 }
 
 /// Builds an image in `dir`.

@@ -8,7 +8,6 @@ mod driver_tests;
 mod fleet;
 mod garbage;
 mod handle;
-mod hex;
 mod impairment;
 mod json_messages;
 mod label;

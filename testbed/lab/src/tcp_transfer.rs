@@ -35,7 +35,7 @@ impl TransferServer {
                 stream.write_all(&block)?;
                 left -= block.len();
             }
-            Ok(hex(&hash.finalize()))
+            Ok(hex::encode(hash.finalize()))
         })
     }
 
@@ -46,7 +46,7 @@ impl TransferServer {
             let mut block = vec![0; BLOCK];
             loop {
                 match stream.read(&mut block)? {
-                    0 => return Ok(hex(&hash.finalize())),
+                    0 => return Ok(hex::encode(hash.finalize())),
                     length => hash.update(&block[..length]),
                 }
             }
@@ -107,8 +107,4 @@ impl XorShift64 {
         block.truncate(length);
         block
     }
-}
-
-fn hex(octets: &[u8]) -> String {
-    octets.iter().map(|octet| format!("{octet:02x}")).collect()
 }

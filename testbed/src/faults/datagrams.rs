@@ -61,8 +61,3 @@ pub(crate) fn hostile(tunnel: u16, session: u16) -> Vec<Vec<u8>> {
         control(12, [0, 0], [0x40, 0], &[]),
     ]
 }
-
-/// Encodes bytes for `Command::Inject`.
-pub(crate) fn hexadecimal(octets: &[u8]) -> String {
-    octets.iter().map(|octet| format!("{octet:02x}")).collect()
-}

@@ -69,7 +69,7 @@ pub(crate) fn garbage(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, E
     let mut sent = 0;
     for session in node_api::sessions(&fixture.socket())? {
         for octets in datagrams::hostile(session.tunnel_id, session.session_id) {
-            simulator.request(&Command::Inject { lac: 0, octets: datagrams::hexadecimal(&octets) })?;
+            simulator.request(&Command::Inject { lac: 0, octets: hex::encode(&octets) })?;
             sent += 1;
         }
     }

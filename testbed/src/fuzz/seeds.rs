@@ -32,13 +32,7 @@ pub(super) fn of(target: Target) -> Result<Vec<Vec<u8>>, String> {
 }
 
 fn parse_hex(line: &str) -> Option<Vec<u8>> {
-    let digits: Vec<u8> = line
-        .chars()
-        .filter(|c| !c.is_whitespace())
-        .map(|c| c.to_digit(16).map(|d| d as u8))
-        .collect::<Option<_>>()?;
-    let (pairs, rest) = digits.as_chunks();
-    rest.is_empty().then(|| pairs.iter().map(|[high, low]| high << 4 | low).collect())
+    hex::decode(line.replace(char::is_whitespace, "")).ok()
 }
 
 #[cfg(test)]

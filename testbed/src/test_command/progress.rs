@@ -20,7 +20,7 @@ impl PassedSteps {
     pub(crate) fn of_sources() -> io::Result<Self> {
         let mut hash = Md5::new();
         hash_tree(workspace(), &mut hash)?;
-        let name: String = hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+        let name = hex::encode(hash.finalize());
         let all = target_dir().join("long-progress");
         let directory = all.join(name);
         if !directory.is_dir() {

@@ -91,7 +91,7 @@ fn session(text: &mut String, row: &SessionRow) {
         "ending": terminating::cause(row),
         "sequenced": row.sequencing_required.then_some(row.sequence_reserved),
         "pseudowire": wire,
-        "cookies": wire.as_ref().map(|wire| [&wire.send, &wire.receive].map(|format| hex(format.cookie.as_bytes()))),
+        "cookies": wire.as_ref().map(|wire| [&wire.send, &wire.receive].map(|format| hex::encode(format.cookie.as_bytes()))),
         "ethernet": row.ethernet(),
         "line rates": Vec::from_iter(LineRatePolicy::of(row).into_iter().filter(LineRatePolicy::is_set)),
         "limit up": limits.up,
@@ -108,11 +108,7 @@ fn ppp(text: &mut String, row: &PppRow) {
         "addresses": networks(&row.addresses),
         "routes": networks(&row.routes),
         "service": row.service,
-        "mppe": mppe::checkpoint(row).map(|keys| [keys.send, keys.receive].map(|chain| hex(&chain.to_bytes()))),
+        "mppe": mppe::checkpoint(row).map(|keys| [keys.send, keys.receive].map(|chain| hex::encode(chain.to_bytes()))),
         "online after 1000 s": row.lasted(1_000_000),
     );
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -258,9 +258,7 @@ mod tests {
         [0x10, 0x11, 0x12, 0x13, 0x14, 0x15, 0x16, 0x17, 0x18, 0x19, 0x1a, 0x1b, 0x1c, 0x1d, 0x1e, 0x1f];
 
     fn octets(text: &str) -> Vec<u8> {
-        (0..text.len() / 2)
-            .map(|at| u8::from_str_radix(&text[2 * at..2 * at + 2], 16).expect("hexadecimal"))
-            .collect()
+        hex::decode(text).expect("hexadecimal")
     }
 
     fn block(text: &str) -> [u8; 16] {

@@ -286,6 +286,5 @@ fn format_tagged(item: &ClassifiedAttribute<'_>) -> String {
 }
 
 fn hexadecimal(bytes: &[u8]) -> String {
-    let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    if digits.is_empty() { digits } else { format!("0x{digits}") }
+    if bytes.is_empty() { String::new() } else { format!("0x{}", hex::encode(bytes)) }
 }

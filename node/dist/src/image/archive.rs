@@ -101,8 +101,7 @@ fn descriptor(kind: &str, octets: &[u8]) -> Value {
 }
 
 fn digest_of(octets: &[u8]) -> String {
-    let hex = digest(&SHA256, octets).as_ref().iter().map(|octet| format!("{octet:02x}")).collect::<String>();
-    format!("sha256:{hex}")
+    format!("sha256:{}", hex::encode(digest(&SHA256, octets)))
 }
 
 fn blob_path(octets: &[u8]) -> String {

@@ -115,7 +115,7 @@ pub(crate) fn write_control_files(
         let name = file.strip_prefix(root).expect("below the root").display().to_string();
         let content = fs::read(&file).map_err(|source| Error::io(&file, source))?;
         octets += content.len();
-        let sum: String = Md5::digest(&content).iter().map(|octet| format!("{octet:02x}")).collect();
+        let sum = hex::encode(Md5::digest(&content));
         sums += &format!("{sum}  {name}\n");
         if name.starts_with("etc/") {
             settings += &format!("/{name}\n");

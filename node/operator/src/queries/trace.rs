@@ -1,6 +1,5 @@
 //! The daemon's side of `holdfast trace`: streams a subscriber's negotiation live, whichever node handles it.
 
-use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -91,10 +90,7 @@ fn may_show_packets(shared: &NodeHandles, query: &SubscriberQuery) -> Result<(),
 
 async fn forward_to_operator(mut events: mpsc::Receiver<TraceEvent>, operator: &mpsc::Sender<TraceLine>) {
     while let Some(line) = events.recv().await {
-        let datagram = line.datagram.iter().fold(String::new(), |mut digits, octet| {
-            let _ = write!(digits, "{octet:02x}");
-            digits
-        });
+        let datagram = hex::encode(&line.datagram);
         let line = TraceLine {
             at_unix_us: line.at_us,
             node: line.node,

@@ -56,7 +56,7 @@ impl Fingerprint {
 
 impl fmt::Display for Fingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|octet| write!(f, "{octet:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -70,16 +70,7 @@ impl FromStr for Fingerprint {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let digits: String = text.chars().filter(|digit| *digit != ':').collect();
-        if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            return Err(INVALID_FINGERPRINT);
-        }
-        let octets: Option<Vec<u8>> = (0..digits.len())
-            .step_by(2)
-            .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok())
-            .collect();
-        let octets = octets.and_then(|octets| octets.try_into().ok());
-        octets.map(Self).ok_or(INVALID_FINGERPRINT)
+        hex::FromHex::from_hex(text.replace(':', "")).map(Self).map_err(|_| INVALID_FINGERPRINT)
     }
 }
 

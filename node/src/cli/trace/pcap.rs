@@ -31,7 +31,7 @@ impl PcapWriter {
 
     pub(super) fn add(&mut self, line: &TraceLine) -> io::Result<()> {
         let ends = [&line.lac, &line.local].map(|end| end.parse::<SocketAddr>().ok());
-        let ([Some(lac), Some(local)], Some(datagram)) = (ends, decode_hex(&line.datagram)) else {
+        let ([Some(lac), Some(local)], Some(datagram)) = (ends, hex::decode(&line.datagram).ok()) else {
             return Ok(());
         };
         let packet = match line.came {
@@ -51,11 +51,6 @@ impl PcapWriter {
         // Flush each packet, so that the file is complete after Ctrl-C.
         self.0.flush()
     }
-}
-
-fn decode_hex(digits: &str) -> Option<Vec<u8>> {
-    let pairs = digits.as_bytes().chunks(2);
-    pairs.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()).collect()
 }
 
 /// Wraps a datagram in IP and UDP headers. The checksums stay zero, which pcap readers tolerate, as they do

@@ -18,10 +18,10 @@ use nix::sys::time::TimeSpec;
 use nix::unistd::Pid;
 
 use super::fleet::{DatagramToSend, FastPingSettings, LacFleet};
+use super::garbage;
 use super::impairment::ImpairedLink;
 use super::json_messages::{Command, CommandReply, Event, OutputLine, ProtocolMilestone, SimulatorReport};
 use super::plan::LoadGeneratorConfig;
-use super::{garbage, hex};
 
 /// Requested socket buffer size. Without privileges, the kernel's limit applies.
 const SOCKET_BUFFER_SIZE: usize = 16 << 20;
@@ -325,7 +325,7 @@ impl FleetIoDriver {
     }
 
     fn inject(&self, lac: u16, octets: &str) -> CommandReply {
-        let Some(octets) = hex::decode(octets) else {
+        let Ok(octets) = hex::decode(octets.replace(char::is_whitespace, "")) else {
             return CommandReply::Error { text: "octets are not hexadecimal".into() };
         };
         if usize::from(lac) >= self.sockets.len() {

@@ -78,7 +78,7 @@ pub fn remote_end_text(id: &[u8]) -> String {
     match (std::str::from_utf8(id), <[u8; 4]>::try_from(id)) {
         (Ok(text), _) if !text.contains(char::is_control) => text.to_owned(),
         (_, Ok(number)) => u32::from_be_bytes(number).to_string(),
-        _ => id.iter().fold("0x".to_owned(), |hex, byte| hex + &format!("{byte:02x}")),
+        _ => format!("0x{}", hex::encode(id)),
     }
 }
 

@@ -109,7 +109,7 @@ pub(crate) fn is_compiled_from(object: &[u8], source: &str) -> bool {
     use md5::{Digest, Md5};
 
     let digest = Md5::digest([include_str!("../../../../bpf/load.h"), source].concat());
-    let mark: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    let mark = hex::encode(digest);
     object.windows(mark.len()).any(|window| window == mark.as_bytes())
 }
 
