@@ -1,11 +1,14 @@
 //! Writes the packets of a trace to a pcap file for Wireshark.
+//!
+//! `pcap-file` is not used, because it would add syn 1 to the build for two headers of a few integers.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
+use etherparse::PacketBuilder;
 use holdfast_management::api::TraceLine;
 
 /// Writes the datagrams between LAC and LNS as IP packets to a classic pcap file.
@@ -53,33 +56,20 @@ impl PcapWriter {
     }
 }
 
-/// Wraps a datagram in IP and UDP headers. The checksums stay zero, which pcap readers tolerate, as they do
-/// for captured outgoing packets.
+/// Wraps a datagram in IP and UDP headers.
 fn build_ip_packet(from: SocketAddr, to: SocketAddr, datagram: &[u8]) -> Option<Vec<u8>> {
-    const UDP: u8 = 17;
     const HOPS: u8 = 64;
-    let length = u16::try_from(datagram.len() + 8).ok()?;
-    let mut packet = match (from, to) {
-        (SocketAddr::V4(from), SocketAddr::V4(to)) => {
-            let total = length.checked_add(20)?.to_be_bytes();
-            let head = [0x45, 0, total[0], total[1], 0, 0, 0x40, 0, HOPS, UDP, 0, 0];
-            [&head[..], &from.ip().octets(), &to.ip().octets()].concat()
-        }
-        (SocketAddr::V6(from), SocketAddr::V6(to)) => {
-            let [high, low] = length.to_be_bytes();
-            let head = [0x60, 0, 0, 0, high, low, UDP, HOPS];
-            [&head[..], &from.ip().octets(), &to.ip().octets()].concat()
-        }
+    let ip = match (from.ip(), to.ip()) {
+        (IpAddr::V4(from), IpAddr::V4(to)) => PacketBuilder::ipv4(from.octets(), to.octets(), HOPS),
+        (IpAddr::V6(from), IpAddr::V6(to)) => PacketBuilder::ipv6(from.octets(), to.octets(), HOPS),
         _ => return None,
     };
     // L2TPv3 over IP has no ports, and is shown as if it used UDP.
     let port = |end: SocketAddr| {
         if end.port() == 0 { holdfast_protocol::iana::UDP_PORT } else { end.port() }
     };
-    for word in [port(from), port(to), length, 0] {
-        packet.extend(word.to_be_bytes());
-    }
-    packet.extend_from_slice(datagram);
+    let mut packet = Vec::new();
+    ip.udp(port(from), port(to)).write(&mut packet, datagram).ok()?;
     Some(packet)
 }
 
