@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use wildcard::WildcardBuilder;
+
 /// A glob pattern. `*` matches any number of bytes and `?` matches one. ASCII letter case is ignored.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Pattern(String);
@@ -20,26 +22,8 @@ impl Pattern {
     /// Whether the pattern matches the whole of `name`. It backtracks only to the last `*`, so even a hostile
     /// name takes at most pattern length times name length steps.
     pub fn matches(&self, name: &[u8]) -> bool {
-        let pattern = self.0.as_bytes();
-        let (mut p, mut n) = (0, 0);
-        let mut retry: Option<(usize, usize)> = None;
-        while n < name.len() {
-            if pattern.get(p) == Some(&b'*') {
-                retry = Some((p, n));
-                p += 1;
-            } else if pattern.get(p).is_some_and(|c| *c == b'?' || c.eq_ignore_ascii_case(&name[n])) {
-                p += 1;
-                n += 1;
-            } else if let Some((star, taken)) = retry {
-                // Backtrack: let the last `*` match one more byte, and retry the rest.
-                retry = Some((star, taken + 1));
-                p = star + 1;
-                n = taken + 1;
-            } else {
-                return false;
-            }
-        }
-        pattern[p..].iter().all(|c| *c == b'*')
+        let pattern = WildcardBuilder::new(self.0.as_bytes()).without_escape().case_insensitive(true);
+        pattern.build().expect("without escapes, every pattern is valid").is_match(name)
     }
 }
 
@@ -66,6 +50,7 @@ mod tests {
             ("lac-*.example", "lac-a.b.example", true),
             ("lac-*.example", "lac-a.example.net", false),
             ("*a*b", "xaxbxb", true),
+            (r"corp\*", r"CORP\ada", true),
             ("", "", true),
             ("", "a", false),
         ];
