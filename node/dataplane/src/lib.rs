@@ -50,7 +50,6 @@ mod recursion_check;
 pub mod routes;
 pub mod sequence;
 pub mod shared_settings;
-mod slab;
 pub mod split_map;
 pub mod table;
 pub mod uplink;
@@ -71,3 +70,6 @@ pub use entry::{SessionEntry, SessionRoute, TableUpdate, TunnelEntry};
 pub use lcp_echo::MagicNumbers;
 pub use protect::ProtectedAddresses;
 pub use table::ForwardingTable;
+
+/// Marks "no index" in flat arrays of `u32`.
+const NONE: u32 = u32::MAX;

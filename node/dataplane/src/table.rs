@@ -15,6 +15,7 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use ipnet::IpNet;
 
 use self::sharing::{PrivateState, PrivateUpdate, ThreadNeeds};
+use super::NONE;
 use super::bond::{BondMode, FlowLines};
 use super::counters::{SharedSessionState, SharedTunnelState};
 use super::cow::{CowArray, CowMap};
@@ -28,7 +29,6 @@ use super::protect::ProtectedAddresses;
 use super::rate::{Direction, LimitAndBucket, RateLimit};
 use super::recursion_check::LocalEndpoints;
 use super::routes::Routes;
-use super::slab::NONE;
 use super::vrf::{PerVrf, VrfEntry, VrfId};
 
 /// The minimum MTU of a subscriber's link in bytes (RFC 791 §3.2). A smaller MTU is raised to this value.

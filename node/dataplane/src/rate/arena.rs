@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::slab::NONE;
+use crate::NONE;
 
 /// Size of a slot in bytes. A longer packet cannot be queued, and is dropped if it exceeds the rate limit.
 pub const SLOT_BYTES: usize = 2_048;

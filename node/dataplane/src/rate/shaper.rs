@@ -7,6 +7,8 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
+use slab::Slab;
+
 use super::arena::PacketArena;
 use super::dscp_priority::QueueBypassReason;
 use super::flow_hash::FlowId;
@@ -14,7 +16,6 @@ use super::flow_queues::{DequeueResult, FairQueue};
 use super::rate_and_burst::{RateLimit, TokenBucket};
 use crate::ip::IpHeaderView;
 use crate::routes::TrustedKeyMap;
-use crate::slab::Slab;
 
 /// Maximum number of queued packets in one shaper. Further packets are dropped and counted as `rate_full`.
 pub(crate) const PACKETS_MAX: u32 = 16_384;
@@ -173,7 +174,7 @@ impl Shaper {
     pub fn take_due(&mut self, now: Duration) -> Option<(u32, SessionIds)> {
         self.next_due().filter(|at| *at <= now)?;
         let Reverse((_, number)) = self.due.pop()?;
-        Some((number, self.waiting.get(number)?.ids))
+        Some((number, self.waiting.get(number as usize)?.ids))
     }
 
     /// Reschedules the session that is being drained.
@@ -191,7 +192,7 @@ impl Shaper {
         out: &mut [u8],
     ) -> DequeueResult {
         let wait = rate.map_or(Duration::ZERO, |(limit, bucket)| bucket.wait(&limit, now));
-        let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number), &mut self.arena) else {
+        let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number as usize), &mut self.arena) else {
             return DequeueResult::default();
         };
         if wait > WAIT_MAX || (!wait.is_zero() && waiting.waits < WAITS_PER_PACKET_MAX) {
@@ -211,7 +212,7 @@ impl Shaper {
 
     /// Drops all packets of the session that is being drained, and returns their number.
     pub fn discard(&mut self, number: u32) -> u32 {
-        let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number), &mut self.arena) else {
+        let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number as usize), &mut self.arena) else {
             return 0;
         };
         let packets = waiting.queue.packets();
@@ -221,7 +222,7 @@ impl Shaper {
     }
 
     fn queue(&self, ids: SessionIds) -> Option<&FairQueue> {
-        Some(&self.waiting.get(*self.index.get(&key(ids))?)?.queue)
+        Some(&self.waiting.get(*self.index.get(&key(ids))? as usize)?.queue)
     }
 
     /// Returns the queue of a session, creating it if necessary. A new queue is scheduled for the time that
@@ -237,17 +238,17 @@ impl Shaper {
             None if self.index.len() >= PACKETS_MAX as usize => return None,
             None => {
                 let queue = FairQueue::default();
-                let number = self.waiting.insert(SessionQueue { ids, queue, waits: 0 });
+                let number = self.waiting.insert(SessionQueue { ids, queue, waits: 0 }) as u32;
                 self.index.insert(key(ids), number);
                 self.wait(number, due());
                 number
             }
         };
-        Some((&mut self.waiting.get_mut(number)?.queue, self.arena.as_deref_mut()?))
+        Some((&mut self.waiting.get_mut(number as usize)?.queue, self.arena.as_deref_mut()?))
     }
 
     fn retire(&mut self, number: u32) {
-        if let Some(SessionQueue { ids, .. }) = self.waiting.remove(number) {
+        if let Some(SessionQueue { ids, .. }) = self.waiting.try_remove(number as usize) {
             self.index.remove(&key(ids));
         }
     }

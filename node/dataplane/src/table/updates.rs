@@ -7,11 +7,11 @@ use holdfast_protocol::TunnelId;
 
 use super::sharing::PrivateUpdate;
 use super::{Entries, ForwardingTable, MIN_MTU, Session, SessionDetails, Tunnel, key};
+use crate::NONE;
 use crate::bond::Bond;
 use crate::encapsulation::Encapsulation;
 use crate::entry::{SessionEntry, SessionRoute, TableUpdate, TunnelEntry};
 use crate::ipsec::{IpsecRequirements, Mode, Protection};
-use crate::slab::NONE;
 use crate::{inner_mtu, mppe, shared_settings};
 
 /// Returns the largest packet that reaches the subscriber unfragmented, given the tunnel's path MTU.

@@ -24,7 +24,7 @@ impl Shaper {
         (table, first): (&ForwardingTable, u32),
         out: &mut [u8],
     ) -> (DequeueResult, u32) {
-        let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number), &mut self.arena) else {
+        let (Some(waiting), Some(arena)) = (self.waiting.get_mut(number as usize), &mut self.arena) else {
             return (DequeueResult::default(), first);
         };
         let rate = |line| table.session(line).rate(Direction::Down);
