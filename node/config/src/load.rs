@@ -164,7 +164,7 @@ pub(crate) fn read_text(file: &Path) -> Result<String, LoadError> {
             source,
         },
     })?;
-    let text = file_encoding::decode(octets).map_err(|error| file_error(file, error.line, error.text))?;
+    let text = file_encoding::decode(&octets).map_err(|error| file_error(file, error.line, error.text))?;
     let unquoted = text.lines().flat_map(|line| line.split(['"', '\'']).step_by(2));
     if unquoted.flat_map(|part| part.matches(['=', ',', '.', '[', '{'])).count() > ITEMS_MAX {
         let text = format!(

@@ -144,24 +144,16 @@ impl<'f, 'a> Files<'f, 'a> {
         }
         let file = self.names.len();
         self.names.push(name);
-        let octets = from_utf16(&octets).map_or(octets, String::into_bytes);
-        // Strip the UTF-8 byte order mark that Windows editors add.
-        let octets = octets.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&octets);
+        let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&octets);
+        // The other servers read bytes, so their files may mix UTF-8 and Latin-1. `line` decides for each line.
+        let octets = match is_malformed {
+            true => octets.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&octets),
+            false => text.as_bytes(),
+        };
         let line_end = if octets.contains(&b'\n') { b'\n' } else { b'\r' };
         let lines = octets.split(|octet| *octet == line_end).enumerate();
         Ok(lines.map(|(index, octets)| line(file, index + 1, octets)).collect())
     }
-}
-
-/// The text of a file with a UTF-16 byte order mark, as PowerShell and Notepad write them.
-fn from_utf16(octets: &[u8]) -> Option<String> {
-    let (mark, units) = octets.as_chunks::<2>().0.split_first()?;
-    let unit: fn([u8; 2]) -> u16 = match mark {
-        [0xff, 0xfe] => u16::from_le_bytes,
-        [0xfe, 0xff] => u16::from_be_bytes,
-        _ => return None,
-    };
-    char::decode_utf16(units.iter().copied().map(unit)).map(Result::ok).collect()
 }
 
 fn line(file: usize, number: usize, octets: &[u8]) -> SourceLine {

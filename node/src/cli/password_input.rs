@@ -26,7 +26,9 @@ pub(crate) fn from_file_or_env(file: Option<&Path>, variable: &str) -> Result<Op
     if octets.len() == READ_BYTES_MAX {
         return Err(invalid("the file is too long to be a password or secret".to_owned()));
     }
-    Ok(Some(without_line_end(octets)))
+    // A password need not be text.
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&octets);
+    Ok(Some(without_line_end(if is_malformed { &octets } else { text.as_bytes() }.to_vec())))
 }
 
 /// Prompts for the password without echoing it. Returns `None` if standard input is not a terminal.
@@ -64,6 +66,8 @@ mod tests {
         };
         assert_eq!(read(b"pass word\r\n").expect("read").as_deref(), Some(&b"pass word"[..]));
         assert_eq!(read(b"two\n\n").expect("read").as_deref(), Some(&b"two\n"[..]));
+        assert_eq!(read(b"\xff\xfea\0\r\0\n\0").expect("read").as_deref(), Some(&b"a"[..]));
+        assert_eq!(read(b"a\xe4\n").expect("read").as_deref(), Some(&b"a\xe4"[..]));
         assert_eq!(read(b"").expect("read").as_deref(), Some(&b""[..]));
         assert_matches!(read(&[b'x'; READ_BYTES_MAX]), Err(CliError::Usage(_)));
         assert_matches!(

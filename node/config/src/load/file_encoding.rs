@@ -1,9 +1,11 @@
-//! Decodes a configuration file from UTF-8, or from UTF-16 with or without a byte order mark. Any other
-//! encoding is an error with a line number, because guessing could corrupt a password.
+//! Reads text files: UTF-8, or UTF-16 with a byte order mark. Any other encoding is an error with a line number,
+//! because guessing could corrupt a password.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
+
+use encoding_rs::UTF_8;
 
 /// The file is neither valid UTF-8 nor valid UTF-16.
 #[derive(Debug, PartialEq, Eq)]
@@ -32,42 +34,17 @@ pub(crate) fn read_at_most(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Decodes the contents of a file. TOML never contains NUL, so a zero in the first two bytes indicates
-/// UTF-16.
-pub(crate) fn decode(octets: Vec<u8>) -> Result<String, EncodingError> {
-    match octets.as_slice() {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [1..=0xff, 0, ..] => utf16(&octets, u16::from_le_bytes),
-        [0, 1..=0xff, ..] => utf16(&octets, u16::from_be_bytes),
-        _ => utf8(octets),
-    }
-}
-
-fn utf8(octets: Vec<u8>) -> Result<String, EncodingError> {
-    String::from_utf8(octets).map_err(|error| {
-        let at = error.utf8_error().valid_up_to();
-        let octets = error.as_bytes();
-        EncodingError {
-            line: Some(1 + octets[..at].iter().filter(|octet| **octet == b'\n').count()),
+/// Decodes the contents of a file, and removes its byte order mark.
+pub(crate) fn decode(octets: &[u8]) -> Result<String, EncodingError> {
+    match UTF_8.decode(octets) {
+        (text, _, false) => Ok(text.into_owned()),
+        (text, encoding, true) => Err(EncodingError {
+            line: text.lines().position(|line| line.contains(char::REPLACEMENT_CHARACTER)).map(|at| at + 1),
             text: format!(
-                "is not UTF-8: this line contains the byte 0x{:02x}, which suggests Latin-1; save the file \
-                 as UTF-8, or convert it with \"iconv -f latin1 -t utf-8 OLD > NEW\"",
-                octets[at]
+                "is not valid {}; save it as UTF-8, or convert it from Latin-1 with \"iconv -f latin1 -t utf-8 \
+                 OLD > NEW\"",
+                encoding.name()
             ),
-        }
-    })
-}
-
-fn utf16(octets: &[u8], number: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
-    let (pairs, rest) = octets.as_chunks::<2>();
-    let units = pairs.iter().map(|pair| number(*pair));
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    match text {
-        Ok(text) if rest.is_empty() => Ok(text),
-        _ => Err(EncodingError {
-            line: None,
-            text: "appears to be damaged UTF-16; save the file as UTF-8".to_owned(),
         }),
     }
 }
@@ -80,25 +57,22 @@ mod tests {
 
     #[test]
     fn utf_8_and_utf_16_are_read() {
-        let units = |mark: Option<u16>| mark.into_iter().chain(TEXT.encode_utf16()).collect::<Vec<_>>();
-        assert_eq!(decode(TEXT.into()).as_deref(), Ok(TEXT));
-        for mark in [Some(0xfeff), None] {
-            let little: Vec<u8> = units(mark).into_iter().flat_map(u16::to_le_bytes).collect();
-            let big: Vec<u8> = units(mark).into_iter().flat_map(u16::to_be_bytes).collect();
-            assert_eq!(decode(little.clone()).as_deref(), Ok(TEXT));
-            assert_eq!(decode(big).as_deref(), Ok(TEXT));
-            let cut = decode(little[..little.len() - 1].to_vec());
-            assert!(cut.is_err_and(|error| error.text.contains("UTF-16")));
+        let marked = format!("\u{feff}{TEXT}");
+        let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for octets in [TEXT.as_bytes(), marked.as_bytes(), &little, &big] {
+            assert_eq!(decode(octets).as_deref(), Ok(TEXT));
         }
+        assert!(decode(&little[..little.len() - 1]).is_err_and(|error| error.text.contains("UTF-16")));
         for short in [&b""[..], b"a"] {
-            assert!(decode(short.to_vec()).is_ok());
+            assert!(decode(short).is_ok());
         }
     }
 
     #[test]
     fn latin_1_is_rejected_with_the_line_number() {
-        let error = decode(b"[node]\r\nname = \"gr\xf6\xdfte\"\r\n".to_vec()).expect_err("no UTF-8");
+        let error = decode(b"[node]\r\nname = \"gr\xf6\xdfte\"\r\n").expect_err("no UTF-8");
         assert_eq!(error.line, Some(2));
-        assert!(error.text.contains("0xf6") && error.text.contains("iconv"), "{}", error.text);
+        assert!(error.text.contains("save it as UTF-8") && error.text.contains("iconv"), "{}", error.text);
     }
 }

@@ -66,11 +66,8 @@ fn read(path: &Path) -> Result<Secret, String> {
         ));
     }
     // A secret need not be text.
-    let decoded = super::file_encoding::decode(octets.to_vec()).ok().map(Zeroizing::new);
-    let text = decoded
-        .as_ref()
-        .map_or(&octets[..], |text| text.trim_start_matches('\u{feff}').as_bytes())
-        .trim_ascii();
+    let decoded = super::file_encoding::decode(&octets).ok().map(Zeroizing::new);
+    let text = decoded.as_ref().map_or(&octets[..], |text| text.as_bytes()).trim_ascii();
     match text.is_empty() {
         true => Err(format!("{shown} is empty")),
         false => Ok(Secret::new(text)),

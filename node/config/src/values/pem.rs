@@ -3,8 +3,10 @@
 use std::io;
 use std::path::Path;
 
+use encoding_rs::UTF_8;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use zeroize::Zeroizing;
 
 use crate::load::file_encoding;
 
@@ -16,8 +18,8 @@ const FILE_MIB_MAX: u64 = 4;
 /// # Errors
 /// The file is unreadable or invalid, or contains no certificate.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let octets = read(path)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&octets).collect();
+    let text = read(path)?;
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
         Ok(_) => Err(format!("{} contains no PEM certificate", path.display())),
@@ -30,11 +32,10 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
 /// # Errors
 /// The file is unreadable, or contains no unencrypted private key.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    let octets = zeroize::Zeroizing::new(read(path)?);
-    let is_encrypted = octets.windows(9).any(|window| window == b"ENCRYPTED");
-    PrivateKeyDer::from_pem_slice(&octets).map_err(|_| {
+    let text = read(path)?;
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
         let path = path.display();
-        match is_encrypted {
+        match text.contains("ENCRYPTED") {
             true => format!(
                 "{path} is encrypted, and the node cannot ask for a passphrase at startup; decrypt the key \
                  (\"openssl pkey -in {path} -out NEW\") and make it readable only by the holdfast user"
@@ -44,12 +45,14 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     })
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, String> {
+fn read(path: &Path) -> Result<Zeroizing<String>, String> {
     let shown = path.display();
-    file_encoding::read_at_most(path, FILE_MIB_MAX << 20).map_err(|error| match error.kind() {
+    let octets = file_encoding::read_at_most(path, FILE_MIB_MAX << 20).map_err(|error| match error.kind() {
         io::ErrorKind::FileTooLarge => format!(
             "{shown} is larger than {FILE_MIB_MAX} MiB, the limit for certificates and keys: check that this is the right file"
         ),
         _ => format!("cannot read {shown}: {error}"),
-    })
+    });
+    // Text outside the PEM sections may be in any encoding, so malformed bytes are no error.
+    Ok(Zeroizing::new(UTF_8.decode(&Zeroizing::new(octets?)).0.into_owned()))
 }
