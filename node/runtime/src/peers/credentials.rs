@@ -17,6 +17,7 @@ use super::certificate_authority::CA_NAME_PREFIX;
 use super::refusal::ConnectionRefusal;
 use super::revocation::Fingerprint;
 use super::tls::{CLOCK_HINT, CertificateIdentity, Credentials, TlsRole, TrustStore, provider};
+use crate::radius_sockets::server_name::common_name;
 pub use expiry_warning::{expiry_warning, how_to_replace};
 
 /// Validates the files for this node, and returns all problems.
@@ -31,12 +32,9 @@ pub fn depends_on_clock(finding: &str) -> bool {
 
 /// Reads the cluster ID from a CA certificate that `holdfast cluster init` created.
 pub fn cluster_of_ca(path: &Path) -> Result<String, String> {
-    let anchors = trust_anchors(path)?;
-    let name = |anchor: &TrustAnchor<'_>| {
-        let subject = String::from_utf8_lossy(&anchor.subject).into_owned();
-        subject.split_once(CA_NAME_PREFIX).map(|(_, id)| id.to_owned()).filter(|id| is_cluster_id(id))
-    };
-    anchors.first().and_then(name).ok_or_else(|| {
+    let name = common_name(&pem::certificates(path)?[0]);
+    let id = name.as_deref().and_then(|name| name.strip_prefix(CA_NAME_PREFIX));
+    id.filter(|id| is_cluster_id(id)).map(str::to_owned).ok_or_else(|| {
         let path = path.display();
         format!(
             "{path} was not created by \"holdfast cluster init\"; issue the certificate with your own CA's \

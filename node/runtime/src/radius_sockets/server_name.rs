@@ -83,7 +83,7 @@ impl ServerCertVerifier for ServerNameVerifier {
 }
 
 /// Returns the last common name of the certificate's subject, which is the most specific one.
-fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
+pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     Some(certificate.subject().iter_common_name().last()?.as_str().ok()?.to_owned())
 }
