@@ -1,6 +1,9 @@
 //! Parses dates and times in the notation of ISO 8601.
+//!
+//! The crate `time` is used instead of `jiff`, because rcgen and x509-parser already depend on it.
 
-use time::{Date, Duration, Month, OffsetDateTime, Time, UtcOffset};
+use time::macros::format_description;
+use time::{Date, Duration, OffsetDateTime, Time, UtcOffset};
 
 /// A time zone: its offset from UTC at each moment.
 pub type TimeZoneFn = fn(OffsetDateTime) -> UtcOffset;
@@ -52,46 +55,33 @@ pub fn parse_unix_s(text: &str, zone: TimeZoneFn) -> Option<i64> {
 
 /// Parses `YYYY-MM-DD`.
 pub fn parse_date(text: &str) -> Option<Date> {
-    let [year, month, day] = Vec::from_iter(text.split('-'))[..] else {
-        return None;
-    };
-    let year = year.parse().ok().filter(|year| (1000..=9999).contains(year))?;
-    Date::from_calendar_date(year, Month::try_from(month.parse::<u8>().ok()?).ok()?, day.parse().ok()?).ok()
+    let form = format_description!("[year]-[month padding:none]-[day padding:none]");
+    Date::parse(text, form).ok().filter(|date| date.year() >= 1000)
 }
 
-/// Parses `HH:MM[:SS]`, ignoring fractions of a second.
-pub(crate) fn parse_clock(text: &str) -> Option<Time> {
-    let (text, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let numbers: Option<Vec<u8>> = text.split(':').map(|number| number.parse().ok()).collect();
-    match numbers.filter(|_| fraction.bytes().all(|byte| byte.is_ascii_digit()))?[..] {
-        [hour, minute] => Time::from_hms(hour, minute, 0).ok(),
-        [hour, minute, second] => Time::from_hms(hour, minute, second).ok(),
-        _ => None,
-    }
-}
-
-/// Like [`parse_clock`], but returns the time since midnight, and accepts the end of the day: `24:00[:00]`, or the leap
-/// second `23:59:60`.
+/// Parses `HH:MM[:SS]` into the time since midnight, ignoring fractions of a second. Accepts the end of the day too:
+/// `24:00[:00]`, or the leap second `23:59:60`.
 pub fn parse_time_of_day(text: &str) -> Option<Duration> {
-    let whole = text.trim_end_matches('0').strip_suffix('.').unwrap_or(text);
-    match whole {
+    let form = format_description!(
+        version = 2,
+        "[hour padding:none]:[minute padding:none][optional [:[second padding:none][optional [.[subsecond]]]]]"
+    );
+    match text.trim_end_matches('0').strip_suffix('.').unwrap_or(text) {
         "24:00" | "24:00:00" | "23:59:60" => Some(Duration::DAY),
-        _ => Some(parse_clock(text)? - Time::MIDNIGHT),
+        text => Some(Time::parse(text, form).ok()?.truncate_to_second() - Time::MIDNIGHT),
     }
 }
 
 /// Parses a UTC offset: `Z`, `+01`, `+0100` or `+01:00`.
 pub fn parse_offset(text: &str) -> Option<UtcOffset> {
-    let text = text.strip_prefix('Z').unwrap_or(text).replace(':', "");
-    let (hours, minutes) = match text.len() {
-        0 => return Some(UtcOffset::UTC),
-        2 | 3 => (text.as_str(), "0"),
-        5 => text.split_at_checked(3)?,
-        _ => return None,
-    };
-    let (hours, minutes): (i8, i8) =
-        (hours.parse().ok().filter(|hours: &i8| (-14..=14).contains(hours))?, minutes.parse().ok()?);
-    UtcOffset::from_hms(hours, if text.starts_with('-') { minutes.checked_neg()? } else { minutes }, 0).ok()
+    let form = format_description!(
+        version = 2,
+        "[offset_hour padding:none][optional [[optional [:]][offset_minute]]]"
+    );
+    match text.strip_prefix('Z').unwrap_or(text) {
+        "" => Some(UtcOffset::UTC),
+        text => UtcOffset::parse(text, form).ok().filter(|offset| offset.whole_hours().abs() <= 14),
+    }
 }
 
 #[cfg(test)]
@@ -108,6 +98,9 @@ mod tests {
             "2026-12-24 14:30 -0330",
             "2026-12-25T00:00:00",
             "2026-12-25",
+            "2026-12-25 0:00:00.0",
+            "2026-12-24 17:30-00:30",
+            "2026-12-24 19:00Z+1",
             "2026-12-24T24:00:00",
             "2026-12-24 24:00",
             "2026-12-24T24:00:00.000+06:00",
