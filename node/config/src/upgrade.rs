@@ -26,10 +26,7 @@ impl Scalar for AutoFinalize {
             return Ok(Self(None));
         }
         // Only this key takes days, because the previous release would reject that unit in the others.
-        let delay = match text.strip_suffix('d') {
-            Some(days) => days.parse::<u32>().ok().map(|days| Duration::from_secs(u64::from(days) * DAY_S)),
-            None => duration::parse(text).ok(),
-        };
+        let delay = duration::parse_with_days(text);
         // "0s" is invalid because it could mean "at once" as well as "never".
         match delay.filter(|delay| (duration::SECOND..=DELAY_MAX).contains(delay)) {
             Some(delay) => Ok(Self(Some(delay))),

@@ -69,10 +69,7 @@ pub fn bit_rate(bits_per_second: u64) -> String {
 
 /// Parses a period such as `90m`, `6h` or `30d` into seconds.
 pub fn parse_period(text: &str) -> Result<u64, String> {
-    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
-    let seconds = days
-        .map(|days| u64::from(days) * 86_400)
-        .or_else(|| Some(holdfast_config::values::duration::parse(text).ok()?.as_secs()));
+    let seconds = holdfast_config::values::duration::parse_with_days(text).map(|period| period.as_secs());
     seconds.filter(|seconds| *seconds > 0).ok_or_else(|| "must be a period such as 90m, 6h or 30d".to_owned())
 }
 

@@ -1,4 +1,7 @@
 //! Parses and formats durations, written as a whole number and a unit: `500ms`, `60s`, `5m`, `1h`.
+//!
+//! The parser of `jiff` is not used, because it also accepts forms such as `1.5s`. The previous release rejects those, so
+//! a file that contained one would prevent a rollback.
 
 use std::time::Duration;
 
@@ -16,6 +19,14 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     let number: u64 = number.parse().map_err(|_| error())?;
     let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit.trim()).ok_or_else(error)?;
     number.checked_mul(*factor).map(Duration::from_millis).ok_or_else(error)
+}
+
+/// Like [`parse`], but also accepts days, such as `7d`.
+pub fn parse_with_days(text: &str) -> Option<Duration> {
+    match text.strip_suffix('d') {
+        Some(days) => Some(24 * HOUR * days.parse::<u32>().ok()?),
+        None => parse(text).ok(),
+    }
 }
 
 /// The inverse of [`parse`]. Uses the largest unit that is exact, and drops fractions of a millisecond.
