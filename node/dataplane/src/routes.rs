@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
+use std::hash::BuildHasherDefault;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
@@ -11,39 +11,10 @@ use super::cow::CowMap;
 
 /// A fast hasher for keys that an attacker cannot choose: the IDs and addresses that this cluster assigns.
 ///
-/// It uses one multiplication (Fibonacci hashing) instead of SipHash, because every packet needs a lookup.
-#[derive(Debug, Default, Clone, Copy)]
-pub struct TrustedKeyHasher(u64);
+/// It uses one multiplication instead of SipHash, because every packet needs a lookup.
+pub type BuildTrustedKeyHasher = BuildHasherDefault<rustc_hash::FxHasher>;
 
-/// 2^64 divided by the golden ratio.
-const FIBONACCI: u64 = 0x9e37_79b9_7f4a_7c15;
-
-impl Hasher for TrustedKeyHasher {
-    fn finish(&self) -> u64 {
-        // The map selects the bucket by the low bits, but the product's high bits are mixed best.
-        self.0.rotate_left(26)
-    }
-    fn write(&mut self, octets: &[u8]) {
-        for octet in octets {
-            self.write_u64(u64::from(*octet));
-        }
-    }
-    fn write_u32(&mut self, value: u32) {
-        self.write_u64(u64::from(value));
-    }
-    fn write_u64(&mut self, value: u64) {
-        self.0 = (self.0 ^ value).wrapping_mul(FIBONACCI);
-    }
-    fn write_u128(&mut self, value: u128) {
-        self.write_u64(value as u64);
-        self.write_u64((value >> 64) as u64);
-    }
-}
-
-/// Builds a [`TrustedKeyHasher`].
-pub type BuildTrustedKeyHasher = BuildHasherDefault<TrustedKeyHasher>;
-
-/// A hash map whose keys an attacker cannot choose. See [`TrustedKeyHasher`].
+/// A hash map whose keys an attacker cannot choose. See [`BuildTrustedKeyHasher`].
 pub type TrustedKeyMap<K, V> = HashMap<K, V, BuildTrustedKeyHasher>;
 
 /// The preference among sessions with the same prefix; the lowest wins. It compares the metric, the opening

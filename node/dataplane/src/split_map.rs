@@ -59,7 +59,8 @@ impl<K: Hash + Eq, V> PartitionedHashMap<K, V> {
 
 #[inline]
 fn part(key: &impl Hash) -> usize {
-    // The best-mixed 12 bits. A part takes its bucket from the bits below them.
+    // The best-mixed 12 bits: the top of the product, which the hasher rotates left by 26. A part takes its bucket from
+    // the bits below them.
     let bits = (BuildTrustedKeyHasher::default().hash_one(key) >> 14) as usize & 0xfff;
     // Map these bits to a part along a parabola whose slope doubles from start to end, so that the first part
     // gets twice as many keys as the last.
