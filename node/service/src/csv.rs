@@ -1,7 +1,7 @@
 //! Exports lists as CSV (RFC 4180), for spreadsheets. The columns are the keys of the JSON output.
 //!
 //! Subscribers and carriers choose some of the text, so no cell may become a formula, and no record spans two
-//! lines.
+//! lines. The crate `csv` is not used: it escapes no formulas, so it would replace only the last step of `escape_cell`.
 
 use holdfast_telemetry::names;
 use serde::de::{self, DeserializeOwned, Visitor};

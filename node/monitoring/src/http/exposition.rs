@@ -1,7 +1,7 @@
 //! Writes metrics in the Prometheus text format (version 0.0.4).
 //!
-//! The Prometheus client crates are not used because they own the counters, and the operator's commands read Holdfast's
-//! counters too.
+//! `prometheus-client` is not used. Its `Collector` needs the samples grouped by name and typed by value, which takes
+//! more code than writing the lines.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};

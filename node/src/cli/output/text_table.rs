@@ -1,4 +1,6 @@
 //! Prints text tables. The first rows determine the column widths, and the remaining rows are streamed.
+//!
+//! `tabwriter` is not used, because it aligns all columns to the same side, and forgets their widths at each flush.
 
 use holdfast_telemetry::names;
 use unicode_width::UnicodeWidthStr;
