@@ -2,8 +2,8 @@
 //! decisions, to the packet path and the other members. A standalone node does not have this thread.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
@@ -18,6 +18,7 @@ use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::peers::Frame;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
+use parking_lot::Mutex;
 
 /// The XDP program applies the parts for this long after a step, so that a dead daemon leaves no session throttled.
 const PART_LIFETIME: Duration = Duration::from_secs(1);
@@ -53,7 +54,7 @@ struct PeerReports {
 
 impl TopicListener for PeerReports {
     fn on_message(&self, from: NodeId, message: &[u8]) {
-        let mut reports = self.by_member.lock().expect("the lock is not poisoned");
+        let mut reports = self.by_member.lock();
         if !reports.entry(from).or_default().handle_input(clock::since_boot(), message) {
             self.metrics.count(Counter::RateReportsDropped);
         }
@@ -102,7 +103,7 @@ impl Division {
     }
 
     fn current_reports(&self, now: Duration) -> Vec<Arc<UsageReport>> {
-        let reports = self.reports.by_member.lock().expect("the lock is not poisoned");
+        let reports = self.reports.by_member.lock();
         let alive = reports.iter().filter(|(node, _)| self.members.is_alive(**node));
         alive.filter_map(|(_, usage)| usage.current(now)).collect()
     }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
@@ -19,6 +19,7 @@ use holdfast_runtime::peers::{
     Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig, PeersHandle, StartError, StoredMembership,
 };
 use holdfast_telemetry::metrics::Metrics;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::startup_status::StartupStatus;
@@ -182,7 +183,7 @@ struct ReportedMemberships(Arc<Mutex<BTreeMap<NodeId, StoredMembership>>>);
 
 impl ReportedMemberships {
     fn snapshot(&self) -> BTreeMap<NodeId, StoredMembership> {
-        self.0.lock().expect("the lock is not poisoned").clone()
+        self.0.lock().clone()
     }
 }
 
@@ -193,7 +194,7 @@ impl PeerEventHandler for ReportedMemberships {
     fn on_datagram(&self, _from: NodeId, _octets: Vec<u8>) {}
 
     fn on_up(&self, node: NodeId, hello: Hello) {
-        let mut histories = self.0.lock().expect("the lock is not poisoned");
+        let mut histories = self.0.lock();
         histories.insert(node, hello.past);
     }
 

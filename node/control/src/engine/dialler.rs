@@ -4,7 +4,6 @@
 //! The caller (`session/next_lns_search.rs` or [`super::sites`]) decides which address to try next, and when.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::MutexGuard;
 
 use holdfast_cluster::Generation;
 use holdfast_cluster::commands::CreateTunnel;
@@ -26,6 +25,7 @@ use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
+use parking_lot::MutexGuard;
 
 use super::{ControlPlaneState, ShardContext, accept, ipsec_admission, l2tpv3_settings};
 pub use dns::handle_lookup;
@@ -110,7 +110,7 @@ fn shared_tunnel(shard: &ShardContext, target: &TargetLns, address: SocketAddr) 
 
 /// Locks this process's health records of remote LNSs.
 pub(super) fn endpoints(shared: &ControlPlaneState) -> MutexGuard<'_, EndpointHealth> {
-    shared.endpoints.lock().expect("lock is not poisoned")
+    shared.endpoints.lock()
 }
 
 fn open(

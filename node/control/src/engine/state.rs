@@ -89,7 +89,7 @@ pub struct ControlPlaneState {
     /// Admission of new tunnels and calls.
     pub gate: Arc<AdmissionState>,
     /// The other LNSs that this node dials.
-    pub endpoints: Mutex<EndpointHealth>,
+    pub endpoints: parking_lot::Mutex<EndpointHealth>,
     /// The traffic counters of all nodes and processes, once the counter files are loaded.
     pub counters: OnceLock<Arc<CounterStore>>,
     /// The latest results of the test logins.
@@ -109,9 +109,9 @@ pub struct UsersPoliciesAndPools {
     /// The policies: rate limits, timeouts and filters.
     pub policies: ArcSwap<Policies>,
     /// Policy and filter names that RADIUS servers have sent and the configuration does not have.
-    pub unknown_names: Mutex<UnknownPolicyCounts>,
+    pub unknown_names: parking_lot::Mutex<UnknownPolicyCounts>,
     /// RADIUS attributes that had no effect or caused a rejection.
-    pub attribute_counts: Mutex<AttributeCounts>,
+    pub attribute_counts: parking_lot::Mutex<AttributeCounts>,
     /// The assigned and the free IPv4 addresses.
     pub pools: Arc<Mutex<PerVrf<Pools>>>,
     /// The assigned and the free IPv6 prefixes.
@@ -144,13 +144,13 @@ impl UsersPoliciesAndPools {
     }
 
     /// The unknown policy and filter names, locked.
-    pub fn unknown_names(&self) -> MutexGuard<'_, UnknownPolicyCounts> {
-        self.unknown_names.lock().expect("lock is not poisoned")
+    pub fn unknown_names(&self) -> parking_lot::MutexGuard<'_, UnknownPolicyCounts> {
+        self.unknown_names.lock()
     }
 
     /// The counts of RADIUS attributes, locked.
-    pub fn attribute_counts(&self) -> MutexGuard<'_, AttributeCounts> {
-        self.attribute_counts.lock().expect("lock is not poisoned")
+    pub fn attribute_counts(&self) -> parking_lot::MutexGuard<'_, AttributeCounts> {
+        self.attribute_counts.lock()
     }
 }
 
@@ -162,7 +162,7 @@ pub struct AdmissionState {
     /// New calls and tunnels are refused: the node is being shut down.
     pub closing: AtomicBool,
     /// Subscriber lines that redial too often. It is locked once per call.
-    pub redials: Mutex<LoginThrottle>,
+    pub redials: parking_lot::Mutex<LoginThrottle>,
     /// Tunnel groups (ranges of tunnel IDs) that are about to move to another node.
     pub departures: Arc<GroupHandovers>,
     /// Whether this node can forward subscriber traffic, or is configured to accept calls even if it cannot.
@@ -207,8 +207,8 @@ impl ControlPlaneState {
         let subscribers = UsersPoliciesAndPools {
             users: ArcSwap::from_pointee(LocalUsers::from_config(&config)),
             policies: ArcSwap::from_pointee(Policies::of(&config)),
-            unknown_names: Mutex::default(),
-            attribute_counts: Mutex::default(),
+            unknown_names: parking_lot::Mutex::default(),
+            attribute_counts: parking_lot::Mutex::default(),
             pools,
             prefixes,
             duid: Duid::of_cluster(cluster_id.unwrap_or(&config.node.name)),
@@ -216,7 +216,7 @@ impl ControlPlaneState {
         };
         let gate = AdmissionState {
             admission: Arc::new(Mutex::new(TunnelAdmission::new(now, admission_limits(&config)))),
-            redials: Mutex::default(),
+            redials: parking_lot::Mutex::default(),
             closing: AtomicBool::new(false),
             departures: Arc::default(),
             carries,
@@ -225,7 +225,7 @@ impl ControlPlaneState {
             handles,
             subscribers,
             gate: Arc::new(gate),
-            endpoints: Mutex::default(),
+            endpoints: parking_lot::Mutex::default(),
             counters: OnceLock::new(),
             radius_availability: ArcSwap::default(),
             started: now,

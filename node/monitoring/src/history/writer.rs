@@ -3,7 +3,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::ended_calls::{EndedCall, HistoryEvent, RefusedTunnelOrCall};
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::{names, throttled};
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::runtime::Handle;
 use tokio::sync::broadcast;
@@ -145,7 +146,7 @@ impl CallHistory {
     /// Stops the writer thread. Blocks until all queued events are written.
     pub fn stop(&self) {
         self.common.table.published().calls_over.stop();
-        let thread = self.thread.lock().expect("not poisoned").take();
+        let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // A panic of that thread has been reported already.
             let _ = thread.join();

@@ -13,10 +13,10 @@ mod mismatch_and_clock_warnings;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 
 pub use self::digests::ConfigDigests;
 use super::config_diff::SettingDigests;
@@ -207,7 +207,7 @@ impl ConfigConsistencyChecker {
     }
 
     fn state(&self) -> MutexGuard<'_, ConsistencyState> {
-        self.0.lock().expect("not poisoned")
+        self.0.lock()
     }
 }
 

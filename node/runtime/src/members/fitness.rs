@@ -9,11 +9,11 @@ mod assessor;
 mod deficiency;
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::reachability::Extent;
+use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) use self::assessor::{AccountingRoute, FitnessAssessor, OtherMemberState};
 pub use self::assessor::{FitnessInputs, FitnessReport};
@@ -30,7 +30,7 @@ pub(crate) struct SharedFitnessAssessor(Mutex<FitnessAssessor>);
 
 impl SharedFitnessAssessor {
     pub(crate) fn lock(&self) -> MutexGuard<'_, FitnessAssessor> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -8,10 +8,10 @@
 mod restart_rules;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 pub use self::restart_rules::{ExitReason, ForwardingAbility};
@@ -66,7 +66,7 @@ pub(crate) struct FreezeTracker {
 
 impl FreezeTracker {
     pub(crate) fn record_heartbeat(&self, now: Duration, from: NodeId) {
-        lock(&self.heartbeats).insert(now, from, ());
+        self.heartbeats.lock().insert(now, from, ());
     }
 }
 
@@ -80,7 +80,7 @@ impl Members {
     /// The other members whose session tables run.
     pub fn running(&self) -> BTreeSet<NodeId> {
         let (now, frozen) = (clock::since_boot(), self.frozen());
-        let mut heartbeats = lock(&self.peer_state.frozen.heartbeats);
+        let mut heartbeats = self.peer_state.frozen.heartbeats.lock();
         heartbeats.prune(now, Retention::WhileAlive(REPORT_LIFETIME), |node| {
             match frozen.contains_key(&node) {
                 true => MemberState::Dead,
@@ -104,7 +104,7 @@ impl Members {
 
     /// Locks the state machine that decides when this frozen node exits or may restart.
     pub fn freeze_state(&self) -> MutexGuard<'_, FreezeState> {
-        lock(&self.peer_state.frozen.own)
+        self.peer_state.frozen.own.lock()
     }
 
     /// The cluster as this frozen node sees it.
@@ -137,8 +137,4 @@ impl Members {
         let serves = !self.is_witness(node) && !report.health.is_sick();
         (serves && peer.hello?.newest_version < REPORTS_SINCE_VERSION).then(|| report.extent.into())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

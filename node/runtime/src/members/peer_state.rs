@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
 use holdfast_io::TlsPacketSink;
+use parking_lot::Mutex;
 
 use super::config_consistency::ConfigConsistencyChecker;
 use super::counter_transport::CounterMessageListener;
@@ -123,7 +124,7 @@ impl SharedPeerState {
     /// Records that a member has connected. Its stopping flag survives reconnects of the same process, and is
     /// cleared for a new process.
     pub(crate) fn handle_connected(&self, node: NodeId, boot: u64) {
-        let mut boots = self.boots.lock().expect("not poisoned");
+        let mut boots = self.boots.lock();
         if boots.insert(node, boot) != Some(boot) {
             self.set_stopping(node, false);
             FreezeReport::listen(&self.topics).0.lock().remove(node);
@@ -132,7 +133,7 @@ impl SharedPeerState {
 
     /// Returns the boot ID of the member's most recently connected process.
     pub(crate) fn boot_id(&self, node: NodeId) -> Option<u64> {
-        let boots = self.boots.lock().expect("not poisoned");
+        let boots = self.boots.lock();
         boots.get(&node).copied()
     }
 

@@ -1,7 +1,7 @@
 //! Remembers whether this node has owned tunnel groups since it was last drained. The session table shows only that
 //! a node has no groups, which is also the case after a failover.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 /// Whether a planned restart should give this node its share of the groups although it has none now.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl ShareClaim {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

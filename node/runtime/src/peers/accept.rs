@@ -155,7 +155,7 @@ impl Acceptor {
             return;
         };
         let from = address.ip().to_canonical();
-        let mut inbound = member.inbound.lock().expect("the lock is not poisoned");
+        let mut inbound = member.inbound.lock();
         if self.shared.member(hello.node).is_none() {
             // The member has just been removed.
             return;
@@ -326,7 +326,7 @@ struct InboundConnectionGuard<'m> {
 impl Drop for InboundConnectionGuard<'_> {
     fn drop(&mut self) {
         self.shared.inbound_keys.remove(self.key);
-        let mut inbound = self.member.inbound.lock().expect("the lock is not poisoned");
+        let mut inbound = self.member.inbound.lock();
         if inbound.as_ref().is_some_and(|inbound| inbound.key == self.key) {
             *inbound = None;
             self.member.with_details(|notes| notes.has_inbound = false);

@@ -10,12 +10,13 @@
 //! fails authentication is silently dropped.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
 use holdfast_io::inter_node::wire;
+use parking_lot::Mutex;
 use ring::aead::{Aad, NONCE_LEN, Nonce};
 use zeroize::Zeroizing;
 
@@ -196,8 +197,8 @@ impl InboundKeys {
         Ok((opener.node, body))
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Decryptor>> {
-        self.openers.lock().expect("the lock is not poisoned")
+    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<u64, Decryptor>> {
+        self.openers.lock()
     }
 }
 

@@ -6,7 +6,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -16,6 +16,7 @@ use holdfast_cluster::replica::Lineage;
 use holdfast_config::{ClusterConfig, MemberAddress, MemberConfig};
 use holdfast_io::inter_node::{self, Destination, wire};
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
+use parking_lot::Mutex;
 use rustls::pki_types::UnixTime;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, oneshot};
@@ -376,7 +377,7 @@ impl PeersHandle {
 
     /// Ends all connections and waits for the thread. Not to be called by [`PeerEventHandler`].
     pub fn stop(&self) {
-        let running = self.running.lock().expect("the lock is not poisoned").take();
+        let running = self.running.lock().take();
         if let Some(PeersThread { stop, thread }) = running {
             drop(stop);
             // A panic there has been reported by the thread itself.
@@ -440,7 +441,7 @@ impl TransportState {
                 let _ = connection.refusal.set(refusal);
                 connection.cut.notify_one();
             }
-            let inbound = member.inbound.lock().expect("the lock is not poisoned");
+            let inbound = member.inbound.lock();
             if let Some(inbound) = inbound.as_ref()
                 && let Err(refusal) = verify(inbound.peer_certificate(), TlsRole::Dialler)
             {
@@ -464,7 +465,7 @@ impl TransportState {
     }
 
     fn set_members(&self, configured: &[MemberConfig]) {
-        let new_members = self.new_members.lock().expect("the lock is not poisoned");
+        let new_members = self.new_members.lock();
         let earlier = self.members.load_full();
         let own = configured.iter().find(|member| member.id == self.own.node);
         let (address, name) = match own.map(|own| &own.address) {
@@ -540,7 +541,7 @@ impl Member {
     /// Closes the connections in both directions.
     fn disconnect(&self) {
         self.hang_up.notify_one();
-        let inbound = self.inbound.lock().expect("the lock is not poisoned");
+        let inbound = self.inbound.lock();
         if let Some(inbound) = inbound.as_ref() {
             inbound.close();
         }
@@ -548,12 +549,12 @@ impl Member {
 
     /// Runs `change` on the locked status details.
     pub(super) fn with_details<T>(&self, change: impl FnOnce(&mut MemberStatusDetails) -> T) -> T {
-        change(&mut self.details.lock().expect("the lock is not poisoned"))
+        change(&mut self.details.lock())
     }
 
     fn status(&self) -> PeerStatus {
         let connection = self.connection.load();
-        let notes = self.details.lock().expect("the lock is not poisoned");
+        let notes = self.details.lock();
         PeerStatus {
             member: MemberConfig::clone(&self.config.load()),
             hello: notes.hello.clone(),

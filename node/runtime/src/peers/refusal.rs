@@ -2,11 +2,11 @@
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Mutex;
 use std::time::Instant;
 
 use holdfast_cluster::NodeId;
 use holdfast_telemetry::metrics::{Counter, Metrics};
+use parking_lot::Mutex;
 
 use super::limits::LOG_INTERVAL;
 
@@ -120,7 +120,7 @@ impl RefusalLog {
     /// Returns the number of suppressed messages if a message may be logged now, and otherwise `None`.
     fn check_rate_limit(&self, counter: Counter) -> Option<u64> {
         let now = Instant::now();
-        let mut kinds = self.kinds.lock().expect("the lock is not poisoned");
+        let mut kinds = self.kinds.lock();
         match kinds.iter_mut().find(|(kind, ..)| *kind == counter) {
             None => {
                 kinds.push((counter, now, 0));

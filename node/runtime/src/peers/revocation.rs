@@ -11,11 +11,12 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
 use holdfast_io::atomic_file;
+use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
@@ -133,7 +134,7 @@ impl RevocationList {
 
     /// Adds entries, and returns those that were new. They apply even if [`Self::save`] fails.
     pub(super) fn add(&self, more: &[Revocation]) -> io::Result<Vec<Revocation>> {
-        let mut is_saved = self.is_saved.lock().expect("the lock is not poisoned");
+        let mut is_saved = self.is_saved.lock();
         let mut all = BTreeMap::clone(&self.all.load());
         let is_new = |revocation: &&Revocation| !all.contains_key(&revocation.certificate);
         let new: Vec<Revocation> = more.iter().filter(is_new).copied().collect();
@@ -152,7 +153,7 @@ impl RevocationList {
 
     /// Writes the list to disk, unless the file is up to date.
     pub(super) fn save(&self) -> io::Result<()> {
-        let mut is_saved = self.is_saved.lock().expect("the lock is not poisoned");
+        let mut is_saved = self.is_saved.lock();
         if !*is_saved {
             let line = |Revocation { certificate, node, since }| format!("{certificate} {node} {since}\n");
             let text = String::from_iter(self.all().into_iter().map(line));

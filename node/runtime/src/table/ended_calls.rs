@@ -2,13 +2,14 @@
 //! events.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex};
 
 use holdfast_cluster::records::{Reason, SessionRow};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_telemetry::metrics::{Counter, Metrics};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 /// Maximum queued events: twice the number of subscriber lines of a large LAC.
@@ -129,6 +130,6 @@ impl HistoryQueue {
 
     /// Takes the queue's receiver. Later calls return `None`.
     pub fn take(&self) -> Option<mpsc::Receiver<HistoryEvent>> {
-        self.receiver.lock().expect("the lock is not poisoned").take()
+        self.receiver.lock().take()
     }
 }

@@ -52,9 +52,7 @@ pub(crate) fn throttle_login(
     name: &[u8],
 ) -> (ActiveCallGuard, Duration) {
     let lac = shared.lac(tunnel);
-    let redials = shared.gate.redials.lock();
-    let mut redials = redials.expect("lock is not poisoned");
-    redials.dial(shared.now().monotonic, lac, row, name)
+    shared.gate.redials.lock().dial(shared.now().monotonic, lac, row, name)
 }
 
 /// A login that waits for the user's earlier sessions to answer, or to end and have their Stops confirmed.

@@ -22,7 +22,7 @@ impl Members {
         let voters = group.voters.iter().map(|voter| self.voter(*voter, node));
         let voters: Vec<Voter> = voters.collect();
         let restart_lock = &self.peer_state.restart_lock;
-        let mut restart_lock = restart_lock.lock().expect("not poisoned");
+        let mut restart_lock = restart_lock.lock();
         restart_lock.handle_wish(node, term, &voters, now)
     }
 

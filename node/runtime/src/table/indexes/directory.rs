@@ -12,9 +12,9 @@ mod walk;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dashmap::DashMap;
 use holdfast_cluster::Initiator;
@@ -23,6 +23,7 @@ use holdfast_cluster::records::{Expiry, SessionRow, TunnelState, Unverified};
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_protocol::v3::Control;
 use holdfast_protocol::{Progress, SessionId, SessionIds, TunnelId};
+use parking_lot::{Mutex, MutexGuard};
 
 use self::outbound_tunnels::OutboundTunnels;
 pub use self::shard_placement::TunnelReservation;
@@ -365,7 +366,7 @@ impl TunnelSessionIndex {
     }
 
     fn lock_ipsec(&self) -> MutexGuard<'_, BTreeSet<(Mode, TunnelId)>> {
-        self.ipsec.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ipsec.lock()
     }
 
     /// The sessions of sites that are no longer configured.
@@ -393,7 +394,7 @@ impl TunnelSessionIndex {
     /// The sessions that have a network in common. The table's thread needs this lock for every session. Take no other
     /// lock while holding it.
     pub fn customer_lines(&self) -> MutexGuard<'_, CustomerLines> {
-        self.customer_lines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.customer_lines.lock()
     }
 
     /// The rows that this release cannot decode.

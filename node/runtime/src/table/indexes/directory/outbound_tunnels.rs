@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::TunnelId;
+use parking_lot::MutexGuard;
 
 use super::{TunnelIndexEntry, TunnelSessionIndex};
 
@@ -49,7 +50,7 @@ impl TunnelSessionIndex {
     }
 
     fn lock_outbound(&self) -> MutexGuard<'_, OutboundTunnels> {
-        self.outbound.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outbound.lock()
     }
 
     pub(super) fn update_outbound_tunnel(&self, tunnel: TunnelId, facts: &TunnelIndexEntry, is_up: bool) {

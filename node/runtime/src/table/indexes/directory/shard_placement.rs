@@ -1,8 +1,7 @@
 //! Spreads new tunnels over the packet threads (shards).
 
-use std::sync::{MutexGuard, PoisonError};
-
 use holdfast_protocol::TunnelId;
+use parking_lot::MutexGuard;
 
 use super::TunnelSessionIndex;
 
@@ -63,7 +62,7 @@ impl TunnelSessionIndex {
     }
 
     pub(super) fn loads(&self) -> MutexGuard<'_, Vec<usize>> {
-        self.load_of_shard.lock().unwrap_or_else(PoisonError::into_inner)
+        self.load_of_shard.lock()
     }
 
     pub(super) fn release_shard_slot(&self, tunnel: TunnelId) {
