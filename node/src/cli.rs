@@ -38,10 +38,10 @@ use std::process::ExitCode;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use holdfast_api::frontend::human;
+use holdfast_api::{ClientError, TunnelOrSessionId};
 use holdfast_config::{Config, LoadError, STANDARD_FILE};
-use holdfast_management::api::{ClientError, TunnelOrSessionId};
 use holdfast_runtime::peers::credentials;
-use holdfast_service::human;
 use holdfast_telemetry::names;
 
 /// The exit codes for errors. See [`CliError::exit_code`].
@@ -319,7 +319,7 @@ enum Command {
         user: Option<String>,
         /// With --lac, disconnect sessions at this rate, such as 600/min or 5000/h; at most 50/s
         #[arg(long, value_name = "RATE", default_value = "20/s", requires = "lac")]
-        rate: holdfast_service::paced_bulk_disconnect::DisconnectRate,
+        rate: holdfast_api::frontend::paced_bulk_disconnect::DisconnectRate,
         #[command(flatten)]
         node: NodeArgs,
         /// Print JSON

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_api::AttributeCount;
 use holdfast_config::AttributeSettings;
 use holdfast_config::radius_attributes::AttributeName;
-use holdfast_management::api::AttributeCount;
 use holdfast_telemetry::metrics::CounterRow;
 
 use super::radius::attribute_results::{AttributeResult, Outcome};

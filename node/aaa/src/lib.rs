@@ -9,8 +9,6 @@
 //! * `accounting` builds and delivers accounting records, and `coa` handles CoA and Disconnect requests.
 //!
 //! No module does I/O. The caller passes in the time, a user's sessions and the rows of the session table.
-//!
-//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 

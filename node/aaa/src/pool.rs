@@ -26,9 +26,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use compact_str::CompactString;
+use holdfast_api::PoolStatus;
 use holdfast_config::{PoolConfig, UserConfig, ends_in_0_or_255, is_host};
 use holdfast_dataplane::vrf::VrfId;
-use holdfast_management::api::PoolStatus;
 use holdfast_protocol::SessionIds;
 use ipnet::Ipv4Net;
 

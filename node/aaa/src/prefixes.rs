@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use compact_str::CompactString;
+use holdfast_api::PrefixPoolStatus;
 use holdfast_config::{LINK_LENGTH, PoolConfig, UserConfig};
 use holdfast_dataplane::split_map::PartitionedHashMap;
 use holdfast_dataplane::vrf::VrfId;
-use holdfast_management::api::PrefixPoolStatus;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::SessionIds;
 use ipnet::Ipv6Net;

@@ -5,8 +5,6 @@
 //! `load` parses the file, `check` finds errors between sections, `warnings` reports unlikely
 //! settings, `reload_diff` compares two configurations for a reload, and `generated_docs` produces the
 //! manual's tables and the chart's schema. `decisions` applies the settings to tunnels and logins at run time.
-//!
-//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 mod address_space;
 mod check;

@@ -14,8 +14,6 @@
 //!
 //! Deliberately absent: reassembly of outer fragments (the kernel does it), TTL handling (the kernel routes),
 //! compression and Multilink.
-//!
-//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 

@@ -5,8 +5,6 @@
 //! their source lines. The normal configuration validation then checks the draft, and rejected values are
 //! removed and listed ([`validate`]), so no range or rule is duplicated here. The output is therefore valid,
 //! or the result names the values that the operator must still fill in.
-//!
-//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 

@@ -16,8 +16,6 @@
 //!
 //! [`socket`] and [`tun`] open the sockets and TUN queues, and [`handle::Dataplane::start`] passes them to
 //! the shards, which open nothing themselves.
-//!
-//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 #![allow(unsafe_code)]
 

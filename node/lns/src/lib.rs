@@ -3,8 +3,6 @@
 //! This crate opens no sockets, reads no clock, starts no tasks and has no source of entropy. The caller
 //! passes the time and random seeds with each input, and gets [`tunnel::Command`]s and [`session::Command`]s
 //! back. The engines in `holdfast_control` execute these commands.
-//!
-//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 

@@ -1,7 +1,5 @@
 //! What a node checks and records: periodic health checks, the call history, line measurements, the timeline,
 //! and the HTTP endpoints for health and metrics.
-//!
-//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 pub mod background;
 mod backup_lines;

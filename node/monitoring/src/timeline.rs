@@ -29,13 +29,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{self, SyncSender};
 use std::time::Duration;
 
+use holdfast_api::support::is_same_user;
+use holdfast_api::{ApiError, ErrorCode, OperatorAction, TimelineEvent, TimelineQuery, TimelineReport};
 use holdfast_config::Config;
 use holdfast_io::clock;
 use holdfast_io::tasks::Task;
-use holdfast_management::api::{
-    ApiError, ErrorCode, OperatorAction, TimelineEvent, TimelineQuery, TimelineReport,
-};
-use holdfast_management::support::is_same_user;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;

@@ -19,14 +19,14 @@ use self::listing::{rows_after, tunnel_info};
 use self::status::{StateCounts, counts};
 pub(super) use self::status::{pools, radius_status, update_limit_usage};
 use holdfast_aaa::Filters;
-use holdfast_control::actors::context::NodeHandles;
-use holdfast_io::{ThreadProgressRegistry, clock};
-use holdfast_management::api::{
+use holdfast_api::{
     ApiBackend, ApiError, ClusterOperation, ClusterStatus, Condition, ConfigOperation, ErrorCode,
     EthernetInfo, HolderReport, InjectedFault, LacInfo, OperatorAction, Page, QualityQueryTarget,
     ReloadReport, Reply, SeriesReport, SessionInfo, SiteInfo, StatusReport, TimelineQuery, TimelineReport,
     TraceLine, TunStatus, TunnelInfo, TunnelOrSessionId, WhyReport,
 };
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_monitoring::history::CallHistory;
 use holdfast_monitoring::quality::LineQualityHandle;
 use holdfast_monitoring::watchers::disk_space::DiskSpace;
@@ -326,7 +326,7 @@ impl ApiBackend for NodeBackend {
         &self,
         node: Option<NodeId>,
         personal: PersonalData,
-    ) -> Result<holdfast_management::api::SupportFacts, ApiError> {
+    ) -> Result<holdfast_api::SupportFacts, ApiError> {
         match node {
             Some(node) => support_facts::of_member(self, node, personal).await,
             None => support_facts::of_this_node(self, personal).await,
@@ -508,7 +508,7 @@ impl ApiBackend for NodeBackend {
         }
     }
 
-    async fn finalize(&self) -> Result<holdfast_management::api::Finalized, ApiError> {
+    async fn finalize(&self) -> Result<holdfast_api::Finalized, ApiError> {
         self.process.finalization.finalize(&self.shared).await
     }
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use holdfast_api::{Condition, ConditionCode};
 use holdfast_io::clock;
 use holdfast_io::coa_socket::CoaSocket;
 use holdfast_io::tasks::{self, Phase, Task, Tasks};
-use holdfast_management::api::{Condition, ConditionCode};
 
 use crate::NodeBackend;
 use crate::cluster::handover::{self, failback_driver};

@@ -10,8 +10,6 @@
 //! * `support_facts` collects this node's part of a support bundle.
 //! * `xdp_attach_timing` decides when to attach the XDP program if that resets the NIC's link.
 //! * `l2tpv3_over_ip` opens the sockets for L2TPv3 over IP.
-//!
-//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 mod backend;
 pub mod background;

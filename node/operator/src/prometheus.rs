@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use holdfast_aaa::radius::client::{Health, ServerState};
+use holdfast_api::{PoolStatus, PrefixPoolStatus};
 use holdfast_cluster::Table;
 use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{PoolStatus, PrefixPoolStatus};
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::watchers::fitness_poll;
 use holdfast_monitoring::watchers::readiness::ServiceProblem;

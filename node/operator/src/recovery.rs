@@ -15,12 +15,12 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use holdfast_api::frontend::human;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::replica::{Members, Survivor};
 use holdfast_config::Config;
 use holdfast_io::{atomic_file, clock};
-use holdfast_service::human;
 
 /// The names of the session table's files begin with one of these.
 const TABLE_FILE_PREFIXES: [&str; 2] = ["segment-", "snapshot-"];

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use holdfast_api::{ApiBackend, ApiError, ErrorCode, SupportFacts, SupportFile};
 use holdfast_cluster::NodeId;
 use holdfast_config::{LenientConfig, ReloadDiff};
 use holdfast_io::{clock, host_facts};
-use holdfast_management::api::{ApiBackend, ApiError, ErrorCode, SupportFacts, SupportFile};
 use holdfast_monitoring::http::MonitoringSource;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::redaction::PersonalData;

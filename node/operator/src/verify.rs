@@ -7,12 +7,12 @@ mod radius;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
+use holdfast_api::VerifyResult::{Failed, Passed, Untested};
+use holdfast_api::frontend::human;
+use holdfast_api::{ApiError, VerifiedItem};
 use holdfast_cluster::NodeId;
 use holdfast_config::{Config, MemberConfig};
 use holdfast_io::{clock, tasks};
-use holdfast_management::api::VerifyResult::{Failed, Passed, Untested};
-use holdfast_management::api::{ApiError, VerifiedItem};
-use holdfast_service::human;
 
 use crate::NodeBackend;
 use crate::cluster::member_rpc::MemberRequest;

@@ -11,11 +11,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::Dataplane;
 use holdfast_io::tasks::Task;
 use holdfast_io::xdp::{ConfiguredAddresses, FastPath, LinksBeforeReset};
-use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};

@@ -313,7 +313,7 @@ impl Members {
     }
 
     /// Returns a warning for each problem with the network paths between members.
-    pub fn route_warnings(&self) -> Vec<holdfast_management::api::Condition> {
+    pub fn route_warnings(&self) -> Vec<holdfast_api::Condition> {
         self.peer_state.heartbeats.warnings()
     }
 

@@ -68,7 +68,7 @@ pub enum RadiusFailure {
     #[error("too many RADIUS requests are pending")]
     Busy,
     /// The login has expired in the queue for a busy server.
-    #[error("{}", holdfast_management::support::disconnect_reasons::OVERLOAD_AT_RADIUS)]
+    #[error("{}", holdfast_api::support::disconnect_reasons::OVERLOAD_AT_RADIUS)]
     Shed,
     /// A newer request with the same token has replaced this one, and gets the reply.
     #[error("superseded by a newer request")]

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
+use holdfast_api::VrfStatus;
 use holdfast_config::Config;
 use holdfast_dataplane::TableUpdate;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_io::Dataplane;
 use holdfast_io::vrf::HostVrfs;
-use holdfast_management::api::VrfStatus;
 use parking_lot::{Mutex, MutexGuard};
 
 use forwarding::{Observations, VrfForwarding};

@@ -8,10 +8,10 @@ use std::collections::HashMap;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use holdfast_api::{AggregateStatus, AggregateUse};
 use holdfast_config::AggregateConfig;
 use holdfast_dataplane::rate::{AGGREGATES_MAX, AggregateBytes, Direction, XdpAggregates};
 use holdfast_io::tasks::Task;
-use holdfast_management::api::{AggregateStatus, AggregateUse};
 use holdfast_runtime::members::latest_by_member::Retention;
 use holdfast_runtime::members::reports::Report;
 use holdfast_runtime::members::topics::Topic;

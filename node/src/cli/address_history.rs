@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use holdfast_management::api::{HolderReport, Reply, Request, Tenure};
+use holdfast_api::{HolderReport, Reply, Request, Tenure};
 use holdfast_telemetry::dates::{local_offset, parse_date, parse_offset, parse_time_of_day};
 use holdfast_telemetry::names;
 use time::{Duration, OffsetDateTime, Time, UtcOffset};
@@ -12,7 +12,7 @@ use super::{CliError, NodeArgs, request};
 
 /// Asks the node and prints the answer.
 pub(super) fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Result<(), CliError> {
-    let (address, vrf) = holdfast_management::support::split_vrf(address.trim());
+    let (address, vrf) = holdfast_api::support::split_vrf(address.trim());
     let address: IpAddr = address.parse().map_err(|_| {
         CliError::Usage(format!("--at needs an IPv4 or IPv6 address, not \"{}\"", names::printable(address)))
     })?;

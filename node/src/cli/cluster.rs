@@ -11,8 +11,8 @@ pub(super) mod wait_for_turn;
 use std::path::Path;
 
 use clap::{Args, Subcommand};
+use holdfast_api::{ClusterOperation, Request};
 use holdfast_cluster::NodeId;
-use holdfast_management::api::{ClusterOperation, Request};
 use holdfast_runtime::peers::credentials;
 use holdfast_runtime::peers::revocation::Fingerprint;
 

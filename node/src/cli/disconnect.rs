@@ -1,8 +1,8 @@
 //! `holdfast disconnect`: ends a session, a tunnel, or all sessions of a user or a LAC.
 
-use holdfast_management::api::{ApiError, ClientError, ErrorCode, Reply, Request, TunnelOrSessionId};
-use holdfast_service::human;
-use holdfast_service::paced_bulk_disconnect::{self, DisconnectRate, LacTunnelsAndSessions, Progress};
+use holdfast_api::frontend::human;
+use holdfast_api::frontend::paced_bulk_disconnect::{self, DisconnectRate, LacTunnelsAndSessions, Progress};
+use holdfast_api::{ApiError, ClientError, ErrorCode, Reply, Request, TunnelOrSessionId};
 use holdfast_telemetry::names;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};

@@ -1,9 +1,9 @@
 //! `holdfast events`: what has happened in the whole cluster.
 
+use holdfast_api::frontend::human;
+use holdfast_api::frontend::timeline::{self, AROUND_S};
+use holdfast_api::{Reply, Request, TimelineEvent, TimelineQuery};
 use holdfast_io::clock;
-use holdfast_management::api::{Reply, Request, TimelineEvent, TimelineQuery};
-use holdfast_service::human;
-use holdfast_service::timeline::{self, AROUND_S};
 use holdfast_telemetry::dates::{self, local_offset};
 
 use super::address_history::parse_time;

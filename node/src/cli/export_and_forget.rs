@@ -2,8 +2,8 @@
 
 use std::io::{self, IsTerminal};
 
-use holdfast_management::api::{Reply, Request};
-use holdfast_service::human;
+use holdfast_api::frontend::human;
+use holdfast_api::{Reply, Request};
 use holdfast_telemetry::names;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! `holdfast lacs` and `holdfast lac`: the loss, latency and throughput of LACs.
 
-use holdfast_management::api::{LacInfo, QualityQueryTarget, Reply, Request};
-use holdfast_service::human;
+use holdfast_api::frontend::human;
+use holdfast_api::{LacInfo, QualityQueryTarget, Reply, Request};
 
 use super::output::graph::{self, GraphPeriod};
 use super::output::list::{ListFormat, ListPrinter};

@@ -1,6 +1,6 @@
 //! `holdfast pools`: lists the utilisation of the address and prefix pools.
 
-use holdfast_management::api::{PoolStatus, PrefixPoolStatus, Reply, Request};
+use holdfast_api::{PoolStatus, PrefixPoolStatus, Reply, Request};
 use serde::{Deserialize, Serialize};
 
 use super::output::list::{ListFormat, ListPrinter};

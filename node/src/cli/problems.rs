@@ -1,8 +1,8 @@
 //! `holdfast problems` and `holdfast dismiss`.
 
+use holdfast_api::frontend::{human, problem_groups};
+use holdfast_api::{Condition, Reply, Request};
 use holdfast_io::clock;
-use holdfast_management::api::{Condition, Reply, Request};
-use holdfast_service::{human, problem_groups};
 
 use super::output::BufferedStdout;
 use super::output::list::{ListFormat, ListPrinter};

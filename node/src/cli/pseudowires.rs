@@ -1,7 +1,7 @@
 //! `holdfast pseudowires`: lists the Ethernet pseudowires and their state.
 
-use holdfast_management::api::{EthernetInfo, Reply, Request};
-use holdfast_service::human;
+use holdfast_api::frontend::human;
+use holdfast_api::{EthernetInfo, Reply, Request};
 
 use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};

@@ -16,6 +16,8 @@ use holdfast_aaa::radius::reply::AccessRequestInfo;
 use holdfast_aaa::radius::reply::OwnEndpoints;
 use holdfast_aaa::radius::request::{NasIdentity, ReportedSessionInfo, RequestContent};
 use holdfast_aaa::{LocalUsers, Policies};
+use holdfast_api::frontend::human;
+use holdfast_api::frontend::why_summary::quota;
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{Config, LocalUse, STANDARD_FILE};
 use holdfast_io::clock;
@@ -26,8 +28,6 @@ use holdfast_ppp::{AuthRequest, Credential, Secret};
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::iana::UDP_PORT;
 use holdfast_runtime::radius_sockets::{RadiusHandle, RadiusOutcome};
-use holdfast_service::human;
-use holdfast_service::why_summary::quota;
 use holdfast_telemetry::dates::{self, WallTime};
 use holdfast_telemetry::names;
 use md5::{Digest, Md5};
@@ -313,7 +313,7 @@ fn settings(session: &GrantedSettings) -> Vec<(&'static str, String)> {
     let rate = |bits| match bits {
         _ if !session.switched_to.is_empty() => String::new(),
         0 => "unlimited".to_owned(),
-        bits => holdfast_service::human::bit_rate(bits),
+        bits => holdfast_api::frontend::human::bit_rate(bits),
     };
     let timeout = |seconds: u32| {
         if seconds == 0 { String::new() } else { human::duration(seconds.into()) }

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 
 use clap::Args;
-use holdfast_management::api::{
+use holdfast_api::frontend::human;
+use holdfast_api::{
     AppliedRates, ClusterReloadReport, ConfigOperation, MemberReload, ReloadOptions, ReloadReport,
     ReloadResult, Reply, Request,
 };
-use holdfast_service::human;
 use serde_json::json;
 
 use super::request::{request_reply, unexpected_reply};

@@ -1,6 +1,6 @@
 //! Sends a subcommand's request to a running node, and receives the replies.
 
-use holdfast_management::api::{Reply, Request};
+use holdfast_api::{Reply, Request};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,10 +1,10 @@
 //! `holdfast sessions`: lists, searches and sorts sessions.
 
 use clap::Args;
-use holdfast_management::api::{Reply, Request, SessionInfo};
-use holdfast_service::human;
-use holdfast_service::human::{dash, or_dash};
-use holdfast_service::top_sessions::{Order, TopSessionsCollector};
+use holdfast_api::frontend::human;
+use holdfast_api::frontend::human::{dash, or_dash};
+use holdfast_api::frontend::top_sessions::{Order, TopSessionsCollector};
+use holdfast_api::{Reply, Request, SessionInfo};
 
 use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};

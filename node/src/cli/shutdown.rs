@@ -4,9 +4,9 @@ use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use holdfast_management::api::{ClientError, ErrorCode, Reply, Request, RequestOptions};
+use holdfast_api::frontend::human;
+use holdfast_api::{ClientError, ErrorCode, Reply, Request, RequestOptions};
 use holdfast_operator::commands::shutdown::ALREADY_STOPPING;
-use holdfast_service::human;
 
 use super::cluster::wait_for_turn::{self, LockTimeoutArgs, WaitOutcome};
 use super::request::unexpected_reply;

@@ -1,7 +1,7 @@
 //! `holdfast sites`: lists the site-to-site tunnels and their state.
 
-use holdfast_management::api::{Reply, Request, SiteInfo};
-use holdfast_service::human;
+use holdfast_api::frontend::human;
+use holdfast_api::{Reply, Request, SiteInfo};
 
 use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use holdfast_api::Client;
 use holdfast_config::{STANDARD_SOCKET, dev};
-use holdfast_management::api::Client;
 
 use super::{CliError, NodeArgs};
 

@@ -1,7 +1,7 @@
 //! `holdfast status`: a one-screen summary of the node, or all its counters and limits.
 
-use holdfast_management::api::{PoolStatus, Reply, Request, StateCount, StatusReport};
-use holdfast_service::human;
+use holdfast_api::frontend::human;
+use holdfast_api::{PoolStatus, Reply, Request, StateCount, StatusReport};
 use holdfast_telemetry::metrics::{CounterRow, Limit};
 
 use super::output::text_table::Align::{Left, Right};
@@ -148,7 +148,7 @@ fn aggregates(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), 
         ("IN USE", Right),
         ("", Left),
     ]);
-    for row in report.aggregates.iter().flat_map(holdfast_service::aggregates::rows) {
+    for row in report.aggregates.iter().flat_map(holdfast_api::frontend::aggregates::rows) {
         table.row([row.name, row.direction.to_owned(), row.limit, row.used, row.state], output)?;
     }
     table.finish(output)

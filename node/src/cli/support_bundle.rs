@@ -11,7 +11,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use holdfast_service::human;
+use holdfast_api::frontend::human;
 use holdfast_telemetry::names;
 use holdfast_telemetry::redaction::PersonalData;
 use time::OffsetDateTime;

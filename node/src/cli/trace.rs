@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use holdfast_api::{Reply, Request, TraceLine};
 use holdfast_config::values::duration;
-use holdfast_management::api::{Reply, Request, TraceLine};
 use holdfast_telemetry::names;
 use time::{OffsetDateTime, UtcOffset};
 

@@ -1,7 +1,7 @@
 //! `holdfast tunnels`: lists the tunnels.
 
-use holdfast_management::api::{Reply, Request, TunnelInfo};
-use holdfast_service::human;
+use holdfast_api::frontend::human;
+use holdfast_api::{Reply, Request, TunnelInfo};
 
 use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use holdfast_api::VerifyResult::{Failed, Passed, Untested};
+use holdfast_api::frontend::human;
+use holdfast_api::{ConfigOperation, Reply, Request, VerifiedItem};
 use holdfast_config::STANDARD_FILE;
-use holdfast_management::api::VerifyResult::{Failed, Passed, Untested};
-use holdfast_management::api::{ConfigOperation, Reply, Request, VerifiedItem};
-use holdfast_service::human;
 
 use super::output::text_table::Align::Left;
 use super::output::text_table::TextTable;

@@ -1,9 +1,9 @@
 //! `holdfast why`: tells support staff what is wrong with a subscriber's connection.
 
-use holdfast_management::api::{PastCall, Reply, Request, SessionInfo, WhyReport};
-use holdfast_service::human::{dash, or_dash};
-use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online};
-use holdfast_service::{human, timeline};
+use holdfast_api::frontend::human::{dash, or_dash};
+use holdfast_api::frontend::why_summary::{Explanation, LocalTimeFormatter, is_online};
+use holdfast_api::frontend::{human, timeline};
+use holdfast_api::{PastCall, Reply, Request, SessionInfo, WhyReport};
 use holdfast_telemetry::names;
 
 use super::output::text_table::Align::{Left, Right};

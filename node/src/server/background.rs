@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api as api;
 use holdfast_io::tasks::{Phase, Task};
-use holdfast_management::api;
 use holdfast_monitoring::background::{spawn_recorders, spawn_watchers};
 use holdfast_monitoring::watchers::frozen_member_poll;
 use holdfast_monitoring::watchers::readiness::ReadinessSources;

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
+use holdfast_api::Listener;
 use holdfast_config::Config;
-use holdfast_management::api::Listener;
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::http::{self, MonitoringSource};
 use holdfast_operator::NodeHealth;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_aaa::Filters;
 use holdfast_aaa::radius::client::Settings;
+use holdfast_api::BindError;
 use holdfast_cluster::log::{DiskLog, LogError};
 use holdfast_cluster::panics::{self, Panic};
 use holdfast_cluster::replica::{Lineage, Replica, ReplicaConfig, ReplicaError, is_fresh};
@@ -24,7 +25,6 @@ use holdfast_io::{
     Dataplane, InboundMessage, InterNodeTransport, SocketError, SocketGroup, ThreadProgressRegistry, Tun,
     TunError, clock, inbound, ipsec,
 };
-use holdfast_management::api::BindError;
 use holdfast_monitoring::history::{self, CallHistory};
 use holdfast_monitoring::http::HttpError;
 use holdfast_monitoring::quality::LineQualityHandle;

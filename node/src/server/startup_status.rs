@@ -6,14 +6,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use holdfast_cluster::NodeId;
-use holdfast_config::Config;
-use holdfast_io::process::service_manager;
-use holdfast_management::api::{
+use holdfast_api::{
     self, ApiBackend, ApiError, ClusterOperation, ClusterStatus, ErrorCode, InjectedFault, Listener,
     OperatorAction, Page, ReloadReport, Reply, SessionInfo, SiteInfo, StatusReport, TableFailure,
     TimelineQuery, TimelineReport, TraceLine, TunnelInfo, TunnelOrSessionId, WhyReport,
 };
+use holdfast_cluster::NodeId;
+use holdfast_config::Config;
+use holdfast_io::process::service_manager;
 use holdfast_monitoring::timeline::Timeline;
 use holdfast_operator::recovery::promotion::{self, PromotionCandidate};
 use holdfast_runtime::members::Members;
@@ -212,27 +212,23 @@ impl ApiBackend for StartupCommandHandler {
         self.refusal()
     }
 
-    async fn holder(
-        &self,
-        _: std::net::IpAddr,
-        _: u64,
-    ) -> Result<holdfast_management::api::HolderReport, ApiError> {
+    async fn holder(&self, _: std::net::IpAddr, _: u64) -> Result<holdfast_api::HolderReport, ApiError> {
         self.refusal()
     }
 
     async fn series(
         &self,
-        _: holdfast_management::api::QualityQueryTarget,
+        _: holdfast_api::QualityQueryTarget,
         _: u64,
-    ) -> Result<holdfast_management::api::SeriesReport, ApiError> {
+    ) -> Result<holdfast_api::SeriesReport, ApiError> {
         self.refusal()
     }
 
-    async fn lacs(&self) -> Result<Vec<holdfast_management::api::LacInfo>, ApiError> {
+    async fn lacs(&self) -> Result<Vec<holdfast_api::LacInfo>, ApiError> {
         self.refusal()
     }
 
-    async fn pseudowires(&self) -> Result<Vec<holdfast_management::api::EthernetInfo>, ApiError> {
+    async fn pseudowires(&self) -> Result<Vec<holdfast_api::EthernetInfo>, ApiError> {
         self.refusal()
     }
 

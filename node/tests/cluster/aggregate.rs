@@ -2,8 +2,8 @@
 //! measures its accuracy.
 
 use holdfast::call::echo_request;
+use holdfast_api::{AggregateUse, StatusReport};
 use holdfast_lab::caller::ConnectedLac;
-use holdfast_management::api::{AggregateUse, StatusReport};
 use nix::sys::signal::Signal;
 
 use crate::fixture::{TestCluster, text};

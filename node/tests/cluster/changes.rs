@@ -7,9 +7,9 @@ mod setup;
 
 use std::process::Output;
 
+use holdfast_api::SessionInfo;
 use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
-use holdfast_management::api::SessionInfo;
 use holdfast_ppp_client::Client;
 use nix::sys::signal::Signal;
 

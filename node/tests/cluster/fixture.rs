@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use holdfast_api::InjectedFault;
 use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_host::process::Process;
 use holdfast_host::wait;
 use holdfast_lab::node_handle::NodeHandle;
-use holdfast_management::api::InjectedFault;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 

@@ -6,8 +6,8 @@ use std::fs;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
+use holdfast_api::{SeriesReport, SessionInfo};
 use holdfast_lab::caller::ConnectedLac;
-use holdfast_management::api::{SeriesReport, SessionInfo};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -87,7 +87,7 @@ fn session(
         serde_json::from_str(&run_command(cluster, caller, node, &format!("session {user} --json")))
             .unwrap_or_default();
     let series: SeriesReport = serde_json::from_value(shown["series"].clone()).unwrap_or_default();
-    let add = |[probes, lost, replies]: [u64; 3], bin: &holdfast_management::api::Measurement| {
+    let add = |[probes, lost, replies]: [u64; 3], bin: &holdfast_api::Measurement| {
         [probes + bin.probes, lost + bin.lost, replies + bin.replies]
     };
     let shortest = series.bins.iter().filter_map(|bin| bin.latency_min_us).min();

@@ -1,8 +1,8 @@
 //! A rate limit that follows the speed of the line, in a cluster.
 
 use holdfast::call::echo_request;
+use holdfast_api::SessionInfo;
 use holdfast_lab::caller::ConnectedLac;
-use holdfast_management::api::SessionInfo;
 use holdfast_protocol::Speeds;
 use nix::sys::signal::Signal;
 

@@ -2,8 +2,8 @@
 //! user name lists.
 
 use holdfast::call::echo_request;
+use holdfast_api::SessionInfo;
 use holdfast_lab::caller::ConnectedLac;
-use holdfast_management::api::SessionInfo;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;

@@ -20,8 +20,8 @@ use axum::middleware::{self, Next};
 use axum::response::IntoResponse;
 use axum::routing::{any, get};
 use axum::{Json, Router};
+use holdfast_api::{ApiError, ErrorCode};
 use holdfast_config::Role;
-use holdfast_management::api::{ApiError, ErrorCode};
 use serde_json::{Value, json};
 use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
@@ -50,7 +50,7 @@ type ApiRouter = OpenApiRouter<Arc<WebState>>;
         (name = "network", description = "LACs, tunnels, sites and pseudowires."),
         (name = "subscribers", description = "Sessions, calls and graphs. Every request is written to the audit log."),
     ),
-    components(schemas(ApiError, holdfast_service::top_sessions::Order, graphs::Format))
+    components(schemas(ApiError, holdfast_api::frontend::top_sessions::Order, graphs::Format))
 )]
 struct OpenApiDocument;
 

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use axum::http::request::Parts;
+use holdfast_api::ShowsSubscribers;
 use holdfast_config::Config;
-use holdfast_management::api::ShowsSubscribers;
 use holdfast_telemetry::names::{self, printable};
 
 use super::access_control::{self, CSRF_FIELD};

@@ -23,8 +23,8 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, SET_COOKIE};
 use axum::middleware::{self, Next};
 use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, get, post};
+use holdfast_api::ErrorCode;
 use holdfast_config::Role;
-use holdfast_management::api::ErrorCode;
 
 use self::layout::PageLayout;
 use super::WebState;

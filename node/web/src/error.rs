@@ -7,7 +7,7 @@ use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use holdfast_management::api::{ApiError, ErrorCode};
+use holdfast_api::{ApiError, ErrorCode};
 use serde::de::DeserializeOwned;
 
 pub(crate) type Result<T> = std::result::Result<T, RequestFailure>;

@@ -9,9 +9,9 @@ mod totals;
 
 use std::fmt::Write;
 
-use holdfast_management::api::{Measurement, SeriesReport, TimelineEvent};
-use holdfast_service::human;
-use holdfast_service::why_summary::LocalTimeFormatter;
+use holdfast_api::frontend::human;
+use holdfast_api::frontend::why_summary::LocalTimeFormatter;
+use holdfast_api::{Measurement, SeriesReport, TimelineEvent};
 use holdfast_telemetry::names;
 use maud::{Markup, PreEscaped, html};
 

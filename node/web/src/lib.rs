@@ -3,8 +3,6 @@
 //! ```text
 //!   server (its own thread) -> access control and audit log -> api or console -> service -> operator
 //! ```
-//!
-//! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 mod access_control;
 mod api;

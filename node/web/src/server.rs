@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use axum::response::{IntoResponse, Response};
+use holdfast_api::ErrorCode;
 use holdfast_config::WebConfig;
-use holdfast_management::api::ErrorCode;
 use holdfast_monitoring::http::connections::{self, Stream};
 use holdfast_monitoring::http::{ConnectionSlot, ConnectionSlots, ReloadingCertificate};
 use holdfast_operator::cluster::member_rpc::MemberRpc;

@@ -1,10 +1,10 @@
 //! What the API and the console share about the timeline: recording operators' actions, and the events of a graph.
 
-use holdfast_cluster::NodeId;
-use holdfast_management::api::{
+use holdfast_api::{
     ApiBackend, ApiError, Condition, EventKind, OperatorAction, Request, TimelineEvent, TimelineQuery,
     TunnelOrSessionId,
 };
+use holdfast_cluster::NodeId;
 use holdfast_telemetry::names;
 
 use crate::audit::AuditRecord;

@@ -5,9 +5,9 @@ use std::io::Read;
 use std::net::IpAddr;
 use std::process::Stdio;
 
+use holdfast_api::EthernetInfo;
 use holdfast_host::{Error, Result};
 use holdfast_io::trunk::link_address;
-use holdfast_management::api::EthernetInfo;
 use socket2::{Domain, SockFilter, Socket, Type};
 
 use super::error::expect_that;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use holdfast_management::api::{
+use holdfast_api::{
     Client, ClientError, InjectedFault, Reply, Request, SessionInfo, StatusReport, TunnelInfo,
     TunnelOrSessionId,
 };

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_api::{InjectedFault, SessionInfo, StatusReport, TunnelInfo};
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
-use holdfast_management::api::{InjectedFault, SessionInfo, StatusReport, TunnelInfo};
 use serde::de::DeserializeOwned;
 
 use crate::node_api;

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use holdfast_api::types::SessionInfo;
 use holdfast_host::command::current_executable;
 use holdfast_host::wait;
 use holdfast_host::{Error, Result};
-use holdfast_management::api::types::SessionInfo;
 use nix::sys::signal::Signal;
 
 use super::node_handle::NodeHandle;

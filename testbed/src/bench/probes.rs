@@ -4,9 +4,9 @@
 use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
 
+use holdfast_api::{Reply, Request};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
-use holdfast_management::api::{Reply, Request};
 use serde::Serialize;
 
 use super::forwarding::cpu;

@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use holdfast_api::StatusReport;
 use holdfast_lab::cleanup;
 use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_config::Settings;
-use holdfast_management::api::StatusReport;
 
 use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};

@@ -1,7 +1,7 @@
 //! Result and error types of the fault scenarios.
 
+use holdfast_api::ClientError;
 use holdfast_lab::{daemon, load_generator};
-use holdfast_management::api::ClientError;
 
 /// The result of a scenario that did not fail.
 #[derive(Debug)]

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use holdfast_api::StatusReport;
 use holdfast_host::process::poll;
 use holdfast_host::wait;
 use holdfast_lab::load_generator::{LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
-use holdfast_management::api::StatusReport;
 
 use super::ScenarioRunOptions;
 use super::error::{Error, ensure, ensure_contains};

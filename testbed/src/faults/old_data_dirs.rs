@@ -6,9 +6,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use holdfast_api::StatusReport;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
-use holdfast_management::api::StatusReport;
 
 use super::error::{ScenarioOutcome, ensure};
 use super::fixture::NodeFixture;

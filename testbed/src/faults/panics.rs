@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use holdfast_api::InjectedFault;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
-use holdfast_management::api::InjectedFault;
 
 use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};

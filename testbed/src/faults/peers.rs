@@ -1,10 +1,10 @@
 //! Fault scenarios with a wrong tunnel secret, an unknown LAC, malformed packets, an exhausted pool and
 //! address conflicts.
 
+use holdfast_api::InjectedFault;
 use holdfast_lab::load_generator::{Command, LoadGeneratorConfig};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
-use holdfast_management::api::InjectedFault;
 
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
 use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};

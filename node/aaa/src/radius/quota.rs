@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_api::{QuotaBalance, SessionQuota};
 use holdfast_cluster::records::Quota;
 use holdfast_config::radius_attributes::{Action, Direction, QuotaAttribute, UnsupportedRestriction};
 use holdfast_lns::rows::quota::{self, QuotaLimits};
-use holdfast_management::api::{QuotaBalance, SessionQuota};
 
 use super::attribute_results::{AttributeResult, Outcome};
 use super::classification::ClassifiedAttribute;

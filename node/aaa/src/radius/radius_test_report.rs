@@ -1,6 +1,7 @@
 //! Describes what Holdfast would do with a reply, for `holdfast radius test`. The reply is read by the code that reads
 //! it for a login.
 
+use holdfast_api::SessionQuota;
 use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::vendor::{ERX, MICROSOFT, microsoft};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
@@ -9,7 +10,6 @@ use holdfast_config::values::reserved_networks::{self, InfrastructureAddresses};
 use holdfast_lns::rows::mppe;
 use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
-use holdfast_management::api::SessionQuota;
 use holdfast_ppp::mppe::Mode;
 use holdfast_telemetry::names;
 use serde::Serialize;

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::radius::client::DiscardedReply;
+use holdfast_api::support::disconnect_reasons;
 use holdfast_cluster::records::SessionRow;
 use holdfast_dataplane::{SharedSessionState, SharedTunnelState, inner_mtu};
 use holdfast_lns::admission::redial_throttle::ActiveCallGuard;
@@ -27,7 +28,6 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{Command, Session};
 use holdfast_lns::tunnel::SessionRequest;
 use holdfast_lns::{Now, reason};
-use holdfast_management::support::disconnect_reasons;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::Cause;
 use holdfast_protocol::message::Proxy;

@@ -15,6 +15,7 @@ use holdfast_aaa::unverified::RadiusAvailability;
 use holdfast_aaa::{
     AttributeCounts, Filters, LocalUsers, Policies, Pools, PrefixAllocator, UnknownPolicyCounts,
 };
+use holdfast_api::{PoolStatus, PrefixPoolStatus};
 use holdfast_cluster::limits::{SESSIONS_MAX, outbox_max};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{Generation, Table};
@@ -27,7 +28,6 @@ use holdfast_lns::admission::sccrq_queue::WAITING_MAX;
 use holdfast_lns::admission::{AdmissionLimits, TunnelAdmission};
 use holdfast_lns::dialling::lns_health_and_hold_down::EndpointHealth;
 use holdfast_lns::ipv6::dhcp6::Duid;
-use holdfast_management::api::{PoolStatus, PrefixPoolStatus};
 use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::members::ClusterView;

@@ -4,14 +4,14 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
 use holdfast_aaa::prefixes::prefixes_of_row;
+use holdfast_api::support::{
+    AccessLineIds, TraceEvent, TraceSubject, TracedControlMessage, data_message, disconnect_reasons,
+    frame_in_words, frame_without_secrets,
+};
 use holdfast_cluster::records::{Reason, SessionRow};
 use holdfast_io::packet_capture::CapturedPacket;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial, Session};
-use holdfast_management::support::{
-    AccessLineIds, TraceEvent, TraceSubject, TracedControlMessage, data_message, disconnect_reasons,
-    frame_in_words, frame_without_secrets,
-};
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
 use holdfast_protocol::{SessionIds, TunnelId};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_management::api::{EventKind, TimelineEvent};
+use holdfast_api::{EventKind, TimelineEvent};
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::logging::EscapedText;

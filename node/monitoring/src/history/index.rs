@@ -12,7 +12,7 @@ use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use holdfast_management::support::{BlockBloomFilters, BlockBloomFiltersBuilder, RecordPrefilter};
+use holdfast_api::support::{BlockBloomFilters, BlockBloomFiltersBuilder, RecordPrefilter};
 use prost::Message;
 use prost::bytes::Bytes;
 
@@ -217,7 +217,7 @@ mod tests {
     use std::assert_matches;
     use std::fs;
 
-    use holdfast_management::support::SearchTermHash;
+    use holdfast_api::support::SearchTermHash;
 
     use super::super::HistoryFiles;
     use super::*;

@@ -1,6 +1,6 @@
 //! Writes the log line for each ended call, such as "subscriber offline" or "subscriber refused".
 
-use holdfast_management::support::disconnect_reasons::{FaultLocation, describe_reason};
+use holdfast_api::support::disconnect_reasons::{FaultLocation, describe_reason};
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::logging::{EscapedText, Throttle};
 

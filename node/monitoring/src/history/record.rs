@@ -3,9 +3,9 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use holdfast_aaa::prefixes::prefixes_of_row;
+use holdfast_api::support::{AccessLineIds, SearchableCallFields, disconnect_reasons};
 use holdfast_cluster::records::{Reason, SessionRow, Unverified, Why};
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::support::{AccessLineIds, SearchableCallFields, disconnect_reasons};
 use holdfast_runtime::table::forwarding::{address, route_sync};
 use holdfast_runtime::traffic::TrafficTotals;
 use ipnet::{IpNet, Ipv6Net};

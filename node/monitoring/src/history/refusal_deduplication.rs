@@ -5,10 +5,10 @@ use std::collections::HashSet;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
+use holdfast_api::support::disconnect_reasons::is_overload;
 use holdfast_config::{Config, PseudowireConfig, Signalling};
 use holdfast_lns::reason;
 use holdfast_lns::rows::ethernet;
-use holdfast_management::support::disconnect_reasons::is_overload;
 use holdfast_runtime::table::indexes::pseudowires::PseudowireIndex;
 
 use super::CallRecord;

@@ -7,7 +7,7 @@ use std::io;
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::Path;
 
-use holdfast_management::support::{
+use holdfast_api::support::{
     MatchQuality, RecordPrefilter, SearchTermHash, SubscriberKey, SubscriberQuery, is_same_user,
 };
 use tokio::sync::OwnedMutexGuard;

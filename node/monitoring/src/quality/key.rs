@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
+use holdfast_api::support::AccessLineIds;
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::support::AccessLineIds;
 use holdfast_telemetry::names;
 use ring::digest::{Context, SHA256};
 

@@ -1,6 +1,6 @@
 //! Converts bins to the form that the API reports.
 
-use holdfast_management::api::{EchoQuirk, Measurement};
+use holdfast_api::{EchoQuirk, Measurement};
 
 use super::{BinWidth, MeasurementBin, TimeSeries};
 

@@ -15,8 +15,8 @@ mod tests;
 
 use std::ops::RangeInclusive;
 
+use holdfast_api::{FaultParty, LineQuality, LineSymptom, LineVerdict, Trouble};
 use holdfast_dataplane::probe::ProbeStreak;
-use holdfast_management::api::{FaultParty, LineQuality, LineSymptom, LineVerdict, Trouble};
 
 use self::comparison::Comparison;
 use self::latency::Baseline;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_management::api::{EventKind, OperatorAction, TimelineEvent};
-use holdfast_service::human;
+use holdfast_api::frontend::human;
+use holdfast_api::{EventKind, OperatorAction, TimelineEvent};
 
 use super::entry::EventId;
 

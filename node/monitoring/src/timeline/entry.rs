@@ -1,6 +1,6 @@
 //! The unit that members store and copy: an event, or one node's sample of the sessions and the traffic.
 
-use holdfast_management::api::TimelineEvent;
+use holdfast_api::TimelineEvent;
 use serde::{Deserialize, Serialize};
 
 /// The time that a sample covers. It equals a bin of the line measurements, which supply the traffic.

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::frontend::human;
+use holdfast_api::{Condition, ConditionCode, EventKind, TimelineEvent};
 use holdfast_cluster::NodeId;
 use holdfast_io::clock;
-use holdfast_management::api::{Condition, ConditionCode, EventKind, TimelineEvent};
 use holdfast_runtime::members::Failover;
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::peers::Frame;
-use holdfast_service::human;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};

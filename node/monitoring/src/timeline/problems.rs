@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_management::api::EventKind::{ProblemCleared, ProblemDismissed, ProblemRaised};
-use holdfast_management::api::{Condition, ConditionCode, EventKind, TimelineEvent};
+use holdfast_api::EventKind::{ProblemCleared, ProblemDismissed, ProblemRaised};
+use holdfast_api::{Condition, ConditionCode, EventKind, TimelineEvent};
 
 use super::entry::{CLOCK_AHEAD_MAX_MS, Entry, EventId, truncated};
 

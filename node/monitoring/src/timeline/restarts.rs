@@ -1,8 +1,8 @@
 //! The events of a node's start and stop. No I/O.
 
+use holdfast_api::EventKind::{Restart, Upgrade};
+use holdfast_api::TimelineEvent;
 use holdfast_cluster::limits::{COMMAND_VERSION, FIRST_VERSION};
-use holdfast_management::api::EventKind::{Restart, Upgrade};
-use holdfast_management::api::TimelineEvent;
 use serde::{Deserialize, Serialize};
 
 /// Why a node stops.

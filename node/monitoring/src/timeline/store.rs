@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
+use holdfast_api::TimelineEvent;
 use holdfast_config::HistoryConfig;
-use holdfast_management::api::TimelineEvent;
 
 use super::entry::{Entry, EventId, HOUR_MS, Hour, Sample};
 use super::problems::is_end;

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use holdfast_api::EventKind::{Failover, MassDisconnect, OperatorAction, Reload};
+use holdfast_api::{Condition, ConditionCode, TimelineEvent, TimelineQuery, TimelineReport};
 use holdfast_config::HistoryConfig;
-use holdfast_management::api::EventKind::{Failover, MassDisconnect, OperatorAction, Reload};
-use holdfast_management::api::{Condition, ConditionCode, TimelineEvent, TimelineQuery, TimelineReport};
 
 use super::actions::DisconnectRuns;
 use super::entry::{Content, Entry, EventId, HOUR_MS, Sample};
@@ -259,8 +259,7 @@ fn version_1_is_read_and_a_damaged_line_costs_only_itself() {
 #[test]
 fn stages_of_a_planned_restart_are_faults_only_if_they_last() {
     let is_recorded = |start: &str, problem: &Condition, now_s: u64| {
-        let event =
-            TimelineEvent { node: 1, ..holdfast_management::api::EventKind::Restart.event(start, "") };
+        let event = TimelineEvent { node: 1, ..holdfast_api::EventKind::Restart.event(start, "") };
         let entries = [Entry { id: id(1, 0), revision: 0, content: Content::event(id(1, 0), event) }.into()];
         let problems = std::slice::from_ref(problem);
         !ProblemTracker::new(1)

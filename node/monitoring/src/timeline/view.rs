@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_management::api::EventKind::{MassDisconnect, ProblemDismissed, ProblemRaised};
-use holdfast_management::api::{
+use holdfast_api::EventKind::{MassDisconnect, ProblemDismissed, ProblemRaised};
+use holdfast_api::{
     ApiError, ErrorCode, EventKind, TimelineEvent, TimelineQuery, TimelineReport, TimelineSample,
 };
 use holdfast_telemetry::names;

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::{Duration, Instant};
 
+use holdfast_api::TimelineEvent;
 use holdfast_io::tasks::Task;
-use holdfast_management::api::TimelineEvent;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 

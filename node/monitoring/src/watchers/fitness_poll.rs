@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::Condition;
 use holdfast_cluster::NodeId;
 use holdfast_config::{Config, LocalUse};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{clock, tasks};
-use holdfast_management::api::Condition;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::config_diff::SettingDigests;
 use holdfast_runtime::members::fitness::{FitnessInputs, FitnessReport, MissingCapability};

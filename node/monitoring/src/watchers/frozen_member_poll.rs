@@ -1,10 +1,10 @@
 //! Exchanges status messages while any member is frozen (its session table has failed, and it only forwards),
 //! and decides when a frozen node must exit. [`holdfast_runtime::members::frozen`] has the rules.
 
+use holdfast_api::TableFailure;
 use holdfast_cluster::liveness::Health;
 use holdfast_io::anycast::AnnouncementLevel;
 use holdfast_io::clock;
-use holdfast_management::api::TableFailure;
 use holdfast_runtime::members::frozen::{
     ExitReason, FREEZE_REPORT_INTERVAL, ForwardingAbility, FreezeReport,
 };

@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use holdfast_api::{Condition, ConditionCode, TableFailure};
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::reachability::{Extent, Reachability};
 use holdfast_config::Config;
 use holdfast_control::engine::AdmissionState;
 use holdfast_io::ThreadProgressRegistry;
 use holdfast_io::anycast::AnnouncementLevel;
-use holdfast_management::api::{Condition, ConditionCode, TableFailure};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_runtime::members::fitness::MissingCapability;
 use holdfast_runtime::table::RuntimeHandles;

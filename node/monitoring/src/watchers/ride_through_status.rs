@@ -4,14 +4,14 @@
 
 use std::time::Duration;
 
+use holdfast_api::frontend::human;
+use holdfast_api::{Condition, ConditionCode};
 use holdfast_cluster::liveness::Health;
 use holdfast_io::{Dataplane, clock};
 use holdfast_lns::ride_through::decision::{
     ForwardedPacketCounts, NoRideThroughReason, RideThroughDecider, RideThroughInputs, RideThroughMode,
 };
-use holdfast_management::api::{Condition, ConditionCode};
 use holdfast_runtime::table::RuntimeHandles;
-use holdfast_service::human;
 use holdfast_telemetry::metrics::Counter;
 
 /// Decides whether the node rides through, publishes the decision, and logs any change.

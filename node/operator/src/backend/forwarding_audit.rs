@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use holdfast_aaa::Filters;
+use holdfast_api::{ApiError, ErrorCode, Reply, TunnelOrSessionId};
 use holdfast_cluster::Table;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::TableUpdate;
 use holdfast_dataplane::rate::RateLimits;
 use holdfast_io::handle::audit;
-use holdfast_management::api::{ApiError, ErrorCode, Reply, TunnelOrSessionId};
 use holdfast_runtime::table::forwarding::implied_table;
 
 use crate::queries::why::blocking;

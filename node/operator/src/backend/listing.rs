@@ -1,10 +1,10 @@
 //! Builds the pages of the tunnel and session lists.
 
+use holdfast_api::{TunnelInfo, TunnelOrSessionId};
 use holdfast_cluster::records::{TunnelRow, TunnelState};
 use holdfast_cluster::{Initiator, NodeId, Table};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::api::{TunnelInfo, TunnelOrSessionId};
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::names;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
 use holdfast_aaa::radius::client::ServerState;
+use holdfast_api::{PoolStatus, PrefixPoolStatus, RadiusStatus, ShardStatus, StateCount};
 use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{PoolStatus, PrefixPoolStatus, RadiusStatus, ShardStatus, StateCount};
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_telemetry::metrics::Limit;

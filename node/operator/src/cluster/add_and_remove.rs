@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
+use holdfast_api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_cluster::reachability::Extent;
 use holdfast_cluster::replica::{self, MemberChange, MembersError};
 use holdfast_cluster::{NodeId, Replica};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::leader_messages::LeaderCommandOutcome;
 use holdfast_runtime::members::placement::{check_removal, pass_leadership};

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::ClusterOperation;
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_management::api::ClusterOperation;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::joining::{MembershipSnapshot, NextMembershipChange};
 use tokio::time::sleep;

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_api::{ApiError, ClusterOperation, ClusterStatus, Condition, ConditionCode, ErrorCode};
 use holdfast_cluster::commands::Move;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::table::GroupAssignment;
@@ -11,9 +12,6 @@ use holdfast_cluster::{ApplyResult, NodeId};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_io::clock;
-use holdfast_management::api::{
-    ApiError, ClusterOperation, ClusterStatus, Condition, ConditionCode, ErrorCode,
-};
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::placement::plan_moves;

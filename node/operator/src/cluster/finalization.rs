@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use holdfast_api::{ApiError, ErrorCode, EventKind, Finalized, PendingFinalization};
 use holdfast_cluster::commands::Raise;
 use holdfast_cluster::limits::{
     AUTOMATIC_VERSION_MAX, COMMAND_VERSION, EXPIRY_FROM, MULTI_LINE_FROM, NAS_ATTRIBUTES_FROM, QUOTAS_FROM,
@@ -22,7 +23,6 @@ use holdfast_cluster::{ApplyResult, NodeId};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{ApiError, ErrorCode, EventKind, Finalized, PendingFinalization};
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_runtime::table::ProposalReplyTarget;
 use parking_lot::{Mutex, MutexGuard};

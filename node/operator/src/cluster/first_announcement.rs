@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use holdfast_api::{ApiError, ErrorCode};
 use holdfast_io::anycast::AnnouncementLevel;
-use holdfast_management::api::{ApiError, ErrorCode};
 use holdfast_monitoring::watchers::readiness::NotAnnouncedReason;
 
 use super::member_rpc::{MemberRequest, MemberRpc};

@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_api::{
+    ApiError, Condition, ConditionCode, ErrorCode, NodeStatus, TableFailure, TunnelInfo, TunnelOrSessionId,
+};
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::{Initiator, NodeId};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_management::api::{
-    ApiError, Condition, ConditionCode, ErrorCode, NodeStatus, TableFailure, TunnelInfo, TunnelOrSessionId,
-};
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::watchers::frozen_member_poll::text;
 use holdfast_protocol::{Group, TunnelId};

@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::{ApiError, ClusterOperation, ClusterStatus, ErrorCode};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_io::tasks::Task;
 use holdfast_lns::handover_timing::{FINISH_TIMEOUT, HandoverPhase, HandoverProgress, TRANSFER_TIMEOUT};
-use holdfast_management::api::{ApiError, ClusterOperation, ClusterStatus, ErrorCode};
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::pending_handovers::{HandoverMessage, HandoverRequest};

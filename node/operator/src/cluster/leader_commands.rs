@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::tasks::Task;
-use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::leader_messages::{
     LeaderCommandOutcome, LeaderMessage, LeaderReply, LeaderRequest, QueuedRequest,

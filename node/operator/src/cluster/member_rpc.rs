@@ -8,11 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::{ApiBackend, ApiError, ClusterOperation, ErrorCode, RequestOptions, WorstLine};
 use holdfast_cluster::NodeId;
 use holdfast_io::clock;
-use holdfast_management::api::{
-    ApiBackend, ApiError, ClusterOperation, ErrorCode, RequestOptions, WorstLine,
-};
 use holdfast_runtime::members::pending_replies::PendingReplies;
 use holdfast_runtime::members::topics::{Topic, TopicHandler};
 use holdfast_runtime::peers::Frame;

@@ -5,10 +5,10 @@ mod failback_after_restart;
 
 use std::time::Duration;
 
+use holdfast_api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
 use tokio::time::Instant;
 

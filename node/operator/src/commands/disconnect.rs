@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
+use holdfast_api::{ApiError, ErrorCode, TunnelOrSessionId};
 use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::session_commands;
 use holdfast_lns::session_change::SessionSettingsChange;
-use holdfast_management::api::{ApiError, ErrorCode, TunnelOrSessionId};
 use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_runtime::members::relay_codec;
 use holdfast_runtime::members::remote_session_commands::RemoteSessionCommand;

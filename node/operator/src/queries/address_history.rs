@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use holdfast_api::support::RealmFilter;
+use holdfast_api::support::stored_vrf_name;
+use holdfast_api::{HolderReport, Tenure, UnverifiedLogin};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{HolderReport, Tenure, UnverifiedLogin};
-use holdfast_management::support::RealmFilter;
-use holdfast_management::support::stored_vrf_name;
 use holdfast_monitoring::history::{CallRecord, HistoryReader};
 use holdfast_telemetry::names;
 use ipnet::IpNet;

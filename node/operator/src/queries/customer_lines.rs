@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_api::{BondState, CustomerLine, LineRole};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::bond::BondMode;
 use holdfast_lns::bonding::BondObstacle;
 use holdfast_lns::rows::multi_line::METRIC_MAX;
-use holdfast_management::api::{BondState, CustomerLine, LineRole};
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::table::indexes::customer_lines::Rank;
 use holdfast_telemetry::names;

@@ -6,14 +6,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::support::disconnect_reasons;
+use holdfast_api::support::walled_garden::denies_by_default;
+use holdfast_api::{Diagnosis, DropCount, LineQuality, Problem, SessionInfo, Unserved};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::Reason;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::filter::FilterSet;
 use holdfast_lns::rows;
-use holdfast_management::api::{Diagnosis, DropCount, LineQuality, Problem, SessionInfo, Unserved};
-use holdfast_management::support::disconnect_reasons;
-use holdfast_management::support::walled_garden::denies_by_default;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_runtime::members::diagnostic_queries::{DiagnosticQuery, SessionDiagnostics};

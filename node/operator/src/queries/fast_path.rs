@@ -3,9 +3,9 @@
 
 use std::cmp::Reverse;
 
+use holdfast_api::FastPathStatus;
 use holdfast_io::Dataplane;
 use holdfast_io::xdp::{OUTCOMES, XdpPacketCounters};
-use holdfast_management::api::FastPathStatus;
 use holdfast_runtime::keeper::{ForwardingAfterExit, KeeperDescriptorSync};
 
 /// The outcomes that are not reasons for using the slow path: the packet was forwarded, was not addressed to

@@ -1,9 +1,9 @@
 //! Describes the IPsec state of this node and of its tunnels, for `status`, `tunnels` and `why`.
 
+use holdfast_api::{IpsecStatus, TunnelIpsec};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::ipsec::{Mode, Protection};
 use holdfast_io::ipsec::{IpsecSnapshot, has_ike_daemon};
-use holdfast_management::api::{IpsecStatus, TunnelIpsec};
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::table::forwarding::ipsec_transport_node::HOLDER_GROUP;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;

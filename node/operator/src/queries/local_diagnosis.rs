@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::support::{SearchableCallFields, SubscriberQuery};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::rate::Direction;
 use holdfast_dataplane::rate::division::RatePart;
@@ -15,7 +16,6 @@ use holdfast_io::clock;
 use holdfast_io::tasks::Task;
 use holdfast_lns::rows::session_kind::is_connecting;
 use holdfast_lns::session::CallSetupProgress;
-use holdfast_management::support::{SearchableCallFields, SubscriberQuery};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_runtime::members::diagnostic_queries::{
     DiagnosticQuery, DiagnosticReply, DroppedPacketCount, ReceivedQuery, SessionDiagnostics,

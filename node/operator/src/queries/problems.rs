@@ -4,12 +4,10 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::{ApiBackend, ApiError, ClusterOperation, Condition, ConditionCode, ErrorCode, NodeStatus};
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{
-    ApiBackend, ApiError, ClusterOperation, Condition, ConditionCode, ErrorCode, NodeStatus,
-};
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::timeline::ProblemRecorder;
 use holdfast_runtime::members::latest_by_member::{LatestByMember, MemberState, Retention};
@@ -205,7 +203,7 @@ fn select(
 
 #[cfg(test)]
 mod tests {
-    use holdfast_management::api::ConditionCode::{DiskLow, LacLoss, LacOutage, SiteDown};
+    use holdfast_api::ConditionCode::{DiskLow, LacLoss, LacOutage, SiteDown};
 
     use super::*;
 

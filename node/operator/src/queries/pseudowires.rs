@@ -1,12 +1,12 @@
 //! Reports the Ethernet pseudowires. Any node can answer, from the session table and the members' reports.
 
+use holdfast_api::EthernetInfo;
+use holdfast_api::support::disconnect_reasons;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::{Reason, Why};
 use holdfast_config::{Config, PseudowireConfig, Signalling};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::pseudowires::{blocking_reason, carrying_tunnel};
-use holdfast_management::api::EthernetInfo;
-use holdfast_management::support::disconnect_reasons;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::accounting::CounterCheckpoint;
 use holdfast_runtime::table::indexes::directory::SessionIndexEntry;

@@ -11,13 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use holdfast_api::{
+    ApiError, ErrorCode, LacInfo, Measurement, QualityQueryTarget, SeriesReport, TunnelOrSessionId, WorstLine,
+};
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{
-    ApiError, ErrorCode, LacInfo, Measurement, QualityQueryTarget, SeriesReport, TunnelOrSessionId, WorstLine,
-};
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::quality::report::{RECENT_S, measurement, recent};
 use holdfast_monitoring::quality::{

@@ -7,13 +7,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use holdfast_cluster::records::{SessionRow, Why};
-use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::api::{
+use holdfast_api::frontend::top_sessions::{Order, TopSessionsCollector};
+use holdfast_api::support::{RealmFilter, disconnect_reasons};
+use holdfast_api::{
     ApiBackend, ApiError, Diagnosis, ErrorCode, HolderReport, Page, SessionInfo, TunnelOrSessionId, WhyReport,
 };
-use holdfast_management::support::{RealmFilter, disconnect_reasons};
-use holdfast_service::top_sessions::{Order, TopSessionsCollector};
+use holdfast_cluster::records::{SessionRow, Why};
+use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_telemetry::names;
 
 use super::search::FoundSession;

@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use holdfast_api::support::{MatchQuality, SearchableCallFields, SubscriberQuery};
 use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::support::{MatchQuality, SearchableCallFields, SubscriberQuery};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::table::indexes::search_fields;
 

@@ -1,11 +1,11 @@
 //! Reports where the rate limits and filters of a session come from.
 
 use holdfast_aaa::filter_names::FilterScope;
+use holdfast_api::{LineLimit, SessionInfo, SessionSources, SettingOrigin, SettingSource};
 use holdfast_cluster::records::{Quota, Service};
 use holdfast_config::PolicyConfig;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::service_sources::{self, Origin, Setting, Source};
-use holdfast_management::api::{LineLimit, SessionInfo, SessionSources, SettingOrigin, SettingSource};
 use holdfast_protocol::SessionIds;
 
 pub(super) fn report(shared: &NodeHandles, ids: SessionIds, info: &SessionInfo) -> SessionSources {

@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_aaa::radius::quota;
+use holdfast_api::support::AccessLineIds;
+use holdfast_api::{AggregateUse, LineLimit, SessionAggregate, SessionInfo, UnverifiedLogin};
 use holdfast_cluster::records::{NextLnsRow, SessionRow, SocketAddress};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::quotas;
@@ -12,8 +14,6 @@ use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{grant_row, mppe};
 use holdfast_lns::{access_line, rows};
-use holdfast_management::api::{AggregateUse, LineLimit, SessionAggregate, SessionInfo, UnverifiedLogin};
-use holdfast_management::support::AccessLineIds;
 use holdfast_monitoring::watchers::path_mtu_poll_and_warning;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
@@ -173,9 +173,9 @@ fn describe_next_lns(next_lns: &NextLnsRow) -> String {
 fn pseudowire_info(
     ids: holdfast_protocol::SessionIds,
     row: &SessionRow,
-) -> Option<holdfast_management::api::types::PseudowireInfo> {
+) -> Option<holdfast_api::types::PseudowireInfo> {
     let wire = holdfast_lns::rows::v3::pseudowire(row)?;
-    Some(holdfast_management::api::types::PseudowireInfo {
+    Some(holdfast_api::types::PseudowireInfo {
         local_session_id: holdfast_protocol::v3::session_id(ids),
         remote_end_id: holdfast_lns::rows::v3::remote_end_text(&wire.remote_end_id),
         cookie_bytes_down: wire.send.cookie.as_bytes().len() as u8,

@@ -1,13 +1,13 @@
 //! Reports the site-to-site tunnels for `holdfast sites`. Any node can answer, because the session table has them all.
 
+use holdfast_api::SiteInfo;
+use holdfast_api::support::disconnect_reasons;
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::SiteConfig;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::sites::{self, OutgoingCallTunnels};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::{ipv6, rows};
-use holdfast_management::api::SiteInfo;
-use holdfast_management::support::disconnect_reasons;
 
 /// Returns the status of all sites, in the order of the configuration.
 pub(crate) fn list(shared: &NodeHandles, elapsed_ms: u64) -> Vec<SiteInfo> {

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
+use holdfast_api::support::{AccessLineIds, SearchableCallFields, SubscriberKey};
+use holdfast_api::{Subscriber, UnverifiedLogin};
 use holdfast_cluster::records::Unverified;
-use holdfast_management::api::{Subscriber, UnverifiedLogin};
-use holdfast_management::support::{AccessLineIds, SearchableCallFields, SubscriberKey};
 use holdfast_monitoring::history::CallRecord;
 use holdfast_telemetry::names;
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::support::{ACTIVE_TRACES_MAX, SubscriberQuery, TraceEvent};
+use holdfast_api::{ApiError, ErrorCode, TraceLine};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::trace_events::{report_missed_packets, trace_packet};
 use holdfast_io::packet_capture::CapturedPacket;
 use holdfast_io::tasks::Task;
-use holdfast_management::api::{ApiError, ErrorCode, TraceLine};
-use holdfast_management::support::{ACTIVE_TRACES_MAX, SubscriberQuery, TraceEvent};
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::members::trace_messages;
 use holdfast_runtime::peers::Frame;

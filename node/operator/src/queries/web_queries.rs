@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use holdfast_management::api::{
+use holdfast_api::frontend::top_sessions::TopSessionsCollector;
+use holdfast_api::support::RealmFilter;
+use holdfast_api::{
     ApiError, Condition, ErrorCode, LacInfo, Page, PastCall, SessionInfo, TunnelOrSessionId, WhyReport,
 };
-use holdfast_management::support::RealmFilter;
 use holdfast_monitoring::history::CallEvent;
 use holdfast_runtime::table::RuntimeHandles;
-use holdfast_service::top_sessions::TopSessionsCollector;
 use holdfast_telemetry::names;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;

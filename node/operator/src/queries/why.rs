@@ -7,19 +7,19 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use holdfast_api::support::{
+    AccessLineIds, MatchQuality, RealmFilter, SearchableCallFields, SubscriberQuery, disconnect_reasons,
+};
+use holdfast_api::{
+    ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, SessionInfo, SiteInfo, TunnelOrSessionId,
+    UnverifiedLogin, WhyReport,
+};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::rows::ethernet::display_name;
 use holdfast_lns::rows::session_kind::is_connecting;
-use holdfast_management::api::{
-    ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, SessionInfo, SiteInfo, TunnelOrSessionId,
-    UnverifiedLogin, WhyReport,
-};
-use holdfast_management::support::{
-    AccessLineIds, MatchQuality, RealmFilter, SearchableCallFields, SubscriberQuery, disconnect_reasons,
-};
 use holdfast_monitoring::history::{CallRecord, HistoryReader, MatchingCalls};
 use holdfast_monitoring::watchers::fitness_poll;
 use holdfast_monitoring::watchers::readiness::ServiceProblem;

@@ -12,15 +12,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use std::{fs, io};
 
+use holdfast_api::frontend::human;
+use holdfast_api::{Condition, ConditionCode};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{NodeId, Table};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_io::tasks::Task;
-use holdfast_management::api::{Condition, ConditionCode};
 use holdfast_runtime::members::topics::{Topic, TopicHandler};
-use holdfast_service::human;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 

@@ -12,15 +12,15 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use std::{fs, io};
 
+use holdfast_api::frontend::human;
+use holdfast_api::{ApiError, ClusterStatus, Condition, ConditionCode, ErrorCode};
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::replica::{Repair, Survivor};
 use holdfast_cluster::{NodeId, Timers};
 use holdfast_config::Config;
 use holdfast_io::clock;
-use holdfast_management::api::{ApiError, ClusterStatus, Condition, ConditionCode, ErrorCode};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::TableHandle;
-use holdfast_service::human;
 use nix::sys::prctl;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;

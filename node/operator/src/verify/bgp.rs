@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
+use holdfast_api::VerifiedItem;
+use holdfast_api::VerifyResult::{Failed, Passed, Untested};
 use holdfast_config::{AnycastConfig, Config};
 use holdfast_io::anycast::bird_client::BirdClient;
-use holdfast_management::api::VerifiedItem;
-use holdfast_management::api::VerifyResult::{Failed, Passed, Untested};
 
 pub(super) fn check(config: &Config) -> Vec<VerifiedItem> {
     let anycast = config.anycast.as_ref().filter(|anycast| !anycast.neighbours.is_empty());

@@ -2,12 +2,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use holdfast_api::VerifiedItem;
+use holdfast_api::VerifyResult::{Failed, Passed, Untested};
 use holdfast_config::{Config, LacConfig};
 use holdfast_dataplane::inner_mtu;
 use holdfast_io::path_mtu_query::PathMtuQuery;
 use holdfast_io::size_probe::{self, PROBE_PORT};
-use holdfast_management::api::VerifiedItem;
-use holdfast_management::api::VerifyResult::{Failed, Passed, Untested};
 
 /// The most addresses that are probed, each from a thread.
 const TARGETS_MAX: usize = 16;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use holdfast_aaa::radius::client::{AuthOrAccounting, RadiusRequest, Settings};
 use holdfast_aaa::radius::request::{NasIdentity, RequestContent};
+use holdfast_api::VerifiedItem;
+use holdfast_api::VerifyResult::{Failed, Passed, Untested};
 use holdfast_config::Config;
-use holdfast_management::api::VerifiedItem;
-use holdfast_management::api::VerifyResult::{Failed, Passed, Untested};
 use holdfast_runtime::radius_sockets::{RadiusHandle, RadiusOutcome};
 
 /// FreeRADIUS delays a rejection by a second.

@@ -4,9 +4,9 @@
 //! owner; neither is in the table. A member of an older release ignores the query, and is reported as not
 //! having answered.
 
+use holdfast_api::TunnelIpsec;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::Reason;
-use holdfast_management::api::TunnelIpsec;
 use prost::Message;
 use tokio::sync::mpsc;
 
@@ -41,7 +41,7 @@ pub struct DiagnosticReply {
     pub sessions: Vec<SessionDiagnostics>,
 }
 
-/// What one member observes about one session. See [`holdfast_management::api::Diagnosis`].
+/// What one member observes about one session. See [`holdfast_api::Diagnosis`].
 #[derive(Clone, PartialEq, Message)]
 pub struct SessionDiagnostics {
     /// The session, as tunnel ID << 16 | session ID.
@@ -93,7 +93,7 @@ pub struct ProbeStreakReport {
     pub has_answered: bool,
 }
 
-/// The wire form of [`holdfast_management::api::Unserved`].
+/// The wire form of [`holdfast_api::Unserved`].
 #[derive(Clone, PartialEq, Message)]
 pub struct UnservedSessionReport {
     #[prost(uint64, tag = "1")]

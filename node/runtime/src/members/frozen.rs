@@ -18,8 +18,8 @@ pub use self::restart_rules::{ExitReason, ForwardingAbility};
 pub(crate) use self::restart_rules::{
     FreezeState, FrozenRestartInputs, OtherMemberStatus, RestartRequestState,
 };
+use holdfast_api::TableFailure;
 use holdfast_io::clock;
-use holdfast_management::api::TableFailure;
 
 use super::Members;
 use super::latest_by_member::{LatestByMember, MemberState, Retention};

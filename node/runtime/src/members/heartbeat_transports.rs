@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use holdfast_api::{Condition, ConditionCode};
 use holdfast_cluster::{NodeId, Timers};
-use holdfast_management::api::{Condition, ConditionCode};
 use parking_lot::Mutex;
 
 /// UDP is considered blocked when heartbeats have arrived only over TCP for this long.

@@ -9,8 +9,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use holdfast_api::{ApiError, ClusterOperation};
 use holdfast_cluster::NodeId;
-use holdfast_management::api::{ApiError, ClusterOperation};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
@@ -179,7 +179,7 @@ impl LeaderCommandQueues {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_management::api::ErrorCode;
+    use holdfast_api::ErrorCode;
 
     use super::*;
 

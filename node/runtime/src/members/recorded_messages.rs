@@ -1,8 +1,8 @@
 //! Members of different releases exchange these messages, so their bytes must never change.
 
+use holdfast_api::ClusterOperation;
+use holdfast_api::support::TraceEvent;
 use holdfast_cluster::NodeId;
-use holdfast_management::api::ClusterOperation;
-use holdfast_management::support::TraceEvent;
 use holdfast_protocol::{Group, SessionId, TunnelId};
 
 use super::diagnostic_queries::{DiagnosticQuery, DiagnosticReply};

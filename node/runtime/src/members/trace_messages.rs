@@ -1,8 +1,8 @@
 //! Extends a subscriber trace to all members. The node on which the operator started the trace repeatedly
 //! sends the request to the other members, and they send back their trace events.
 
+use holdfast_api::support::{TraceEvent, Tracer};
 use holdfast_cluster::NodeId;
-use holdfast_management::support::{TraceEvent, Tracer};
 use prost::Message;
 
 use crate::peers::tags;

@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
+use holdfast_api::support::{SessionDropSamples, Tracer};
+use holdfast_api::{TableFailure, TableStatus};
 use holdfast_cluster::limits::ELAPSED_FROM;
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{Epoch, NodeId, Table};
 use holdfast_lns::Now;
-use holdfast_management::api::{TableFailure, TableStatus};
-use holdfast_management::support::{SessionDropSamples, Tracer};
 use holdfast_protocol::{Group, TunnelId};
 
 use crate::table::accounting_notifications::AccountingSchedule;

@@ -1,10 +1,10 @@
 //! `holdfast cluster finalize`, the last step of an upgrade, which enables the new storage formats and rules
 //! out a rollback. Also prints the status lines about an upgrade that is not finalized yet.
 
+use holdfast_api::frontend::finalization;
+use holdfast_api::frontend::why_summary::LocalTimeFormatter;
+use holdfast_api::{ClientError, ErrorCode, PendingFinalization, Reply, Request};
 use holdfast_io::clock;
-use holdfast_management::api::{ClientError, ErrorCode, PendingFinalization, Reply, Request};
-use holdfast_service::finalization;
-use holdfast_service::why_summary::LocalTimeFormatter;
 
 use crate::cli::output::{self, BufferedStdout};
 use crate::cli::request::{request_reply, unexpected_reply};

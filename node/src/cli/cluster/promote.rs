@@ -4,9 +4,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use holdfast_management::api::{ClientError, ClusterOperation, ClusterStatus, NodeStatus, Reply, Request};
+use holdfast_api::frontend::human;
+use holdfast_api::{ClientError, ClusterOperation, ClusterStatus, NodeStatus, Reply, Request};
 use holdfast_protocol::Group;
-use holdfast_service::human;
 
 use crate::cli::{CliError, NodeArgs, output, request};
 

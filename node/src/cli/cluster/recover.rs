@@ -8,16 +8,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use holdfast_api::TableFailure;
+use holdfast_api::frontend::human;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::log::{DiskLog, LOCK_FILE};
 use holdfast_cluster::replica::{Others, Repair, RepairError, Survivor};
 use holdfast_config::Config;
 use holdfast_io::process::host;
-use holdfast_management::api::TableFailure;
 use holdfast_operator::recovery::member_check::{self, DnsFailurePolicy, MemberAddresses};
 use holdfast_operator::recovery::{self, hold_down};
 use holdfast_protocol::TunnelId;
-use holdfast_service::human;
 use nix::unistd::{geteuid, setegid, seteuid};
 use serde_json::json;
 

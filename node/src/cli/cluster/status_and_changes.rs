@@ -1,8 +1,8 @@
 //! `holdfast cluster status`, `drain`, `undrain`, `rebalance`, `add`, `remove`.
 
+use holdfast_api::frontend::human;
+use holdfast_api::{ClusterOperation, ClusterStatus, NodeStatus, Reply, Request};
 use holdfast_cluster::NodeId;
-use holdfast_management::api::{ClusterOperation, ClusterStatus, NodeStatus, Reply, Request};
-use holdfast_service::human;
 use time::OffsetDateTime;
 
 use crate::cli::output::list::{ListFormat, ListPrinter};

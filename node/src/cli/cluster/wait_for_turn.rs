@@ -5,10 +5,10 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use holdfast_api::{ClientError, ClusterOperation, ErrorCode, Reply, Request};
 use holdfast_cluster::NodeId;
 use holdfast_config::values::duration;
 use holdfast_io::process::service_manager;
-use holdfast_management::api::{ClientError, ClusterOperation, ErrorCode, Reply, Request};
 
 use crate::cli::{CliError, NodeArgs, output, request};
 

@@ -1,9 +1,9 @@
 //! Draws the loss, latency and throughput of a subscriber line or a LAC as a graph in the terminal.
 
 use clap::Args;
-use holdfast_management::api::{Measurement, QualityQueryTarget, Reply, Request, SeriesReport};
-use holdfast_service::human;
-use holdfast_service::why_summary::LocalTimeFormatter;
+use holdfast_api::frontend::human;
+use holdfast_api::frontend::why_summary::LocalTimeFormatter;
+use holdfast_api::{Measurement, QualityQueryTarget, Reply, Request, SeriesReport};
 
 use crate::cli::{CliError, NodeArgs, request};
 

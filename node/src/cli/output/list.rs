@@ -1,8 +1,8 @@
 //! Prints a list row by row, in the format that the operator chose.
 
 use clap::Args;
-use holdfast_service::csv::CsvColumns;
-use holdfast_service::human;
+use holdfast_api::frontend::csv::CsvColumns;
+use holdfast_api::frontend::human;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,10 +1,8 @@
 //! `holdfast session`: all details of one session.
 
-use holdfast_management::api::{
-    QualityQueryTarget, Reply, Request, SeriesReport, SessionInfo, TunnelOrSessionId,
-};
-use holdfast_service::customer_lines;
-use holdfast_service::session_details::lines;
+use holdfast_api::frontend::customer_lines;
+use holdfast_api::frontend::session_details::lines;
+use holdfast_api::{QualityQueryTarget, Reply, Request, SeriesReport, SessionInfo, TunnelOrSessionId};
 use holdfast_telemetry::names;
 
 use crate::cli::output::graph::{self, GraphPeriod};

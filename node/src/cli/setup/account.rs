@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
+use holdfast_api::frontend::human;
 use holdfast_config::sections::web::{Expiry, parse_realm};
 use holdfast_config::{AccountLimits, Role};
-use holdfast_service::human;
 use holdfast_telemetry::names;
 use holdfast_web::credentials;
 use time::OffsetDateTime;

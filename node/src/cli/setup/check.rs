@@ -4,18 +4,16 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
+use holdfast_api::frontend::human;
+use holdfast_api::listener::group_id;
+use holdfast_api::{Client, ClientError, ConfigOperation, ErrorCode, MemberReload, Reply, Request};
 use holdfast_cluster::limits::ROLLBACK_VERSION;
 use holdfast_config::{
     Config, LoadError, Location, PoolConfig, ValidationError, environment, is_host, stray_variables,
 };
-use holdfast_management::api::listener::group_id;
-use holdfast_management::api::{
-    Client, ClientError, ConfigOperation, ErrorCode, MemberReload, Reply, Request,
-};
 use holdfast_operator::cluster::finalization::is_upgrade_pending;
 use holdfast_runtime::peers::credentials;
 use holdfast_runtime::radius_sockets::tls;
-use holdfast_service::human;
 use nix::unistd::{getegid, geteuid};
 use serde_json::json;
 

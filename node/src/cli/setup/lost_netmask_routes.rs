@@ -3,8 +3,8 @@
 
 use std::net::Ipv4Addr;
 
+use holdfast_api::{Client, ClientError, Reply, Request, SessionInfo};
 use holdfast_config::Config;
-use holdfast_management::api::{Client, ClientError, Reply, Request, SessionInfo};
 use ipnet::Ipv4Net;
 
 /// The warning with which 0.4.0 reports that such netmasks are in use.

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use holdfast_api::IpsecStatus;
+use holdfast_api::frontend::human;
 use holdfast_config::{Config, STANDARD_FILE};
-use holdfast_management::api::IpsecStatus;
-use holdfast_service::human;
 
 use crate::cli::{CliError, output};
 

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_cluster::NodeId;
-use holdfast_management::api::{
+use holdfast_api::{
     Client, ClientError, ClusterOperation, ErrorCode, Reply, Request, SupportFacts, SupportFile,
     TimelineQuery,
 };
+use holdfast_cluster::NodeId;
 use holdfast_operator::support_facts::{Jobs, STATUS_FILE};
 use holdfast_telemetry::redaction::PersonalData;
 use serde_json::{Value, json};

@@ -9,9 +9,9 @@ mod tests;
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 
+use holdfast_api::support::disconnect_reasons::describe_reason;
+use holdfast_api::{ConditionCode, SupportFile};
 use holdfast_cluster::records::Why;
-use holdfast_management::api::{ConditionCode, SupportFile};
-use holdfast_management::support::disconnect_reasons::describe_reason;
 use holdfast_telemetry::redaction::{PersonalData, WITHHELD, mask_addresses};
 use serde_json::{Map, Value};
 

@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
 use etherparse::PacketBuilder;
-use holdfast_management::api::TraceLine;
+use holdfast_api::TraceLine;
 
 /// Writes the datagrams between LAC and LNS as IP packets to a classic pcap file.
 pub(super) struct PcapWriter(BufWriter<File>);

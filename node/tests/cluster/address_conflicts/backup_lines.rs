@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use etherparse::PacketBuilder;
 use holdfast_aaa::radius::Packet;
+use holdfast_api::{LineRole, SessionInfo};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
-use holdfast_management::api::{LineRole, SessionInfo};
 use nix::sys::signal::Signal;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! Tests of logins, lookups and CoA with the same addresses in several VRFs. The suite `vrf` tests their packets.
 
+use holdfast_api::{HolderReport, LineRole, WhyReport};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
-use holdfast_management::api::{HolderReport, LineRole, WhyReport};
 
 use super::*;
 use crate::fixture::text;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_management::api::{Reply, Request, SessionInfo};
+use holdfast_api::{Reply, Request, SessionInfo};
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
 

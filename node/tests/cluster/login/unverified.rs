@@ -1,11 +1,11 @@
 //! Tests of unverified sessions. The suite `sql` tests the recovery from an outage.
 
 use holdfast_aaa::radius::Builder;
+use holdfast_api::SessionInfo;
 use holdfast_cluster::limits::UNVERIFIED_FROM;
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
-use holdfast_management::api::SessionInfo;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 

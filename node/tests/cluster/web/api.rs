@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use holdfast_management::api::ConditionCode;
+use holdfast_api::ConditionCode;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 

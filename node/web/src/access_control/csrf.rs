@@ -3,7 +3,7 @@
 use axum::http::HeaderMap;
 use axum::http::header::{HOST, ORIGIN};
 use axum::http::request::Parts;
-use holdfast_management::api::ErrorCode;
+use holdfast_api::ErrorCode;
 use holdfast_telemetry::metrics::Counter;
 use subtle::ConstantTimeEq;
 

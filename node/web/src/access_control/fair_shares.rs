@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use holdfast_management::api::ErrorCode;
+use holdfast_api::ErrorCode;
 use holdfast_telemetry::metrics::{Limit, Metrics};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::extract::{FromRequestParts, MatchedPath};
 use axum::http::Method;
 use axum::http::request::Parts;
+use holdfast_api::ErrorCode;
 use holdfast_config::AccountConfig;
-use holdfast_management::api::ErrorCode;
 use holdfast_operator::queries::realm_view::RealmView;
 use holdfast_telemetry::metrics::Counter;
 

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use axum::http::HeaderMap;
+use holdfast_api::ErrorCode;
 use holdfast_config::{AccountConfig, Secret};
 use holdfast_io::clock;
-use holdfast_management::api::ErrorCode;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use holdfast_telemetry::throttled;

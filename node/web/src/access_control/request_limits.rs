@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{self, Bytes};
+use holdfast_api::ErrorCode;
+use holdfast_api::support::ACTIVE_TRACES_MAX;
 use holdfast_config::AccountConfig;
 use holdfast_io::clock;
-use holdfast_management::api::ErrorCode;
-use holdfast_management::support::ACTIVE_TRACES_MAX;
 use holdfast_monitoring::http::connections::CLIENT_TIMEOUT;
 use holdfast_telemetry::metrics::{Limit, Metrics};
 use tokio::time::timeout;

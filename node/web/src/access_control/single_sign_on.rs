@@ -3,9 +3,9 @@
 //! The node sets no cookie and checks each request, so access ends as soon as the proxy ends it.
 
 use axum::http::HeaderMap;
+use holdfast_api::ErrorCode;
 use holdfast_config::sections::web::SSO_NAME_PREFIX;
 use holdfast_config::{AccountConfig, AccountLimits, Config, Secret};
-use holdfast_management::api::ErrorCode;
 use holdfast_telemetry::names;
 
 use super::{AuthenticatedAccount, Credential};

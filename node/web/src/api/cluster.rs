@@ -2,11 +2,11 @@
 
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use holdfast_cluster::NodeId;
-use holdfast_management::api::{
+use holdfast_api::{
     ApiBackend, AppliedRates, ClusterOperation, ClusterReloadReport, ClusterStatus, Condition,
     ConfigOperation, Finalized, ReloadOptions, ReloadReport, Request, RequestOptions, StatusReport,
 };
+use holdfast_cluster::NodeId;
 use holdfast_operator::cluster::member_rpc::MemberRequest;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

@@ -1,10 +1,10 @@
 //! API routes that list sessions, tunnels, LACs, sites and pseudowires.
 
 use axum::Json;
-use holdfast_management::api::{
+use holdfast_api::frontend::top_sessions::{Order, TopSessionsCollector};
+use holdfast_api::{
     ApiBackend, EthernetInfo, LacInfo, Page, SessionInfo, SiteInfo, TunnelInfo, TunnelOrSessionId, WorstLine,
 };
-use holdfast_service::top_sessions::{Order, TopSessionsCollector};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;

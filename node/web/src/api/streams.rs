@@ -10,13 +10,13 @@ use axum::extract::FromRequestParts;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
-use holdfast_config::Role;
-use holdfast_management::api::{
+use holdfast_api::frontend::LocalNode;
+use holdfast_api::frontend::paced_bulk_disconnect::{DisconnectRate, LacTunnelsAndSessions, Progress};
+use holdfast_api::{
     ApiBackend, ApiError, Condition, ErrorCode, OperatorAction, PastCall, SessionInfo, TraceLine,
 };
+use holdfast_config::Role;
 use holdfast_operator::queries::web_queries::CallNotification;
-use holdfast_service::LocalNode;
-use holdfast_service::paced_bulk_disconnect::{DisconnectRate, LacTunnelsAndSessions, Progress};
 use holdfast_telemetry::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 
 use axum::Json;
-use holdfast_management::api::{
+use holdfast_api::frontend::why_summary::{Explanation, LocalTimeFormatter, is_online};
+use holdfast_api::frontend::{LocalNode, paced_bulk_disconnect};
+use holdfast_api::{
     ApiBackend, ApiError, ErrorCode, HolderReport, OperatorAction, PastCall, Reply, Request, SeriesReport,
     SessionInfo, TimelineEvent, TunnelOrSessionId,
 };
-use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online};
-use holdfast_service::{LocalNode, paced_bulk_disconnect};
 use serde::{Deserialize, Serialize};
 use time::UtcOffset;
 use utoipa::{IntoParams, ToSchema};

@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
-use holdfast_management::api::{ApiBackend, LacInfo, QualityQueryTarget, WorstLine};
+use holdfast_api::frontend::human;
+use holdfast_api::{ApiBackend, LacInfo, QualityQueryTarget, WorstLine};
 use holdfast_monitoring::history::outages::GoneLac;
-use holdfast_service::human;
 use holdfast_telemetry::names;
 use maud::{Markup, html};
 use serde::Deserialize;

@@ -2,16 +2,16 @@
 //! and the past calls.
 
 use axum::response::Redirect;
-use holdfast_config::Role;
-use holdfast_management::api::{
+use holdfast_api::frontend::timeline::outage_noun;
+use holdfast_api::frontend::why_summary::{
+    Explanation, LocalTimeFormatter, has_several_customers, is_online, session_of_verdict,
+};
+use holdfast_api::frontend::{customer_lines, human, session_details};
+use holdfast_api::{
     ApiBackend, CustomerLine, ErrorCode, LineRole, Measurement, PastCall, QualityQueryTarget, SeriesReport,
     SessionInfo, TunnelOrSessionId, WhyReport,
 };
-use holdfast_service::timeline::outage_noun;
-use holdfast_service::why_summary::{
-    Explanation, LocalTimeFormatter, has_several_customers, is_online, session_of_verdict,
-};
-use holdfast_service::{customer_lines, human, session_details};
+use holdfast_config::Role;
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
 use serde::Deserialize;

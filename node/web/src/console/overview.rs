@@ -1,10 +1,10 @@
 //! The console's overview page: current problems, and the state of nodes, LACs, pools and RADIUS servers.
 
-use holdfast_management::api::{
+use holdfast_api::frontend::{aggregates, finalization, human};
+use holdfast_api::{
     ApiBackend, ClusterOperation, ClusterStatus, ConditionCode, LacInfo, NodeStatus, StateCount,
     StatusReport, TimelineQuery,
 };
-use holdfast_service::{aggregates, finalization, human};
 use maud::{Markup, html};
 
 use super::layout::{Page, PageLayout};

@@ -1,10 +1,10 @@
 //! The list of problems, and the form that dismisses one.
 
 use axum::response::Redirect;
+use holdfast_api::frontend::human;
+use holdfast_api::frontend::problem_groups::{self, ReportedProblem};
+use holdfast_api::{Condition, ConditionCode as Code};
 use holdfast_config::Role;
-use holdfast_management::api::{Condition, ConditionCode as Code};
-use holdfast_service::human;
-use holdfast_service::problem_groups::{self, ReportedProblem};
 use maud::{Markup, html};
 use serde::Deserialize;
 

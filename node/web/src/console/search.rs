@@ -2,9 +2,9 @@
 //! its page.
 
 use axum::response::{IntoResponse, Redirect, Response};
-use holdfast_management::api::{ApiBackend, Subscriber, TunnelOrSessionId, WhyReport};
-use holdfast_service::human;
-use holdfast_service::why_summary::{Explanation, LocalTimeFormatter};
+use holdfast_api::frontend::human;
+use holdfast_api::frontend::why_summary::{Explanation, LocalTimeFormatter};
+use holdfast_api::{ApiBackend, Subscriber, TunnelOrSessionId, WhyReport};
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
 use serde::Deserialize;

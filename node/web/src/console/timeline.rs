@@ -1,9 +1,9 @@
 //! The console's timeline: past events, with the graphs of the session count and the traffic.
 
-use holdfast_management::api::{ApiBackend, EventKind, TimelineEvent, TimelineQuery};
-use holdfast_service::human;
-use holdfast_service::timeline::{self, AROUND_S};
-use holdfast_service::why_summary::LocalTimeFormatter;
+use holdfast_api::frontend::human;
+use holdfast_api::frontend::timeline::{self, AROUND_S};
+use holdfast_api::frontend::why_summary::LocalTimeFormatter;
+use holdfast_api::{ApiBackend, EventKind, TimelineEvent, TimelineQuery};
 use holdfast_telemetry::dates;
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};

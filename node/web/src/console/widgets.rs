@@ -1,8 +1,8 @@
 //! HTML components that several console pages use: cards, tables, badges and graphs.
 
-use holdfast_management::api::{Measurement, SeriesReport, TimelineEvent};
-use holdfast_service::human;
-use holdfast_service::why_summary::LocalTimeFormatter;
+use holdfast_api::frontend::human;
+use holdfast_api::frontend::why_summary::LocalTimeFormatter;
+use holdfast_api::{Measurement, SeriesReport, TimelineEvent};
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
 

@@ -1,6 +1,6 @@
 //! The time axis of a graph, and round numbers for its scales.
 
-use holdfast_service::why_summary::LocalTimeFormatter;
+use holdfast_api::frontend::why_summary::LocalTimeFormatter;
 use time::OffsetDateTime;
 
 const COLUMNS_MIN: u64 = 10;

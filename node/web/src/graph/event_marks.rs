@@ -1,7 +1,7 @@
 //! Marks the events of the timeline on a graph. A mark names no subscriber and no operator.
 
-use holdfast_management::api::{EventKind, TimelineEvent};
-use holdfast_service::timeline;
+use holdfast_api::frontend::timeline;
+use holdfast_api::{EventKind, TimelineEvent};
 use holdfast_telemetry::names;
 use maud::{Markup, html};
 

@@ -1,8 +1,8 @@
 //! Draws the session count and the traffic of the whole cluster.
 
-use holdfast_management::api::{TimelineQuery, TimelineReport, TimelineSample};
-use holdfast_service::human;
-use holdfast_service::why_summary::LocalTimeFormatter;
+use holdfast_api::frontend::human;
+use holdfast_api::frontend::why_summary::LocalTimeFormatter;
+use holdfast_api::{TimelineQuery, TimelineReport, TimelineSample};
 use maud::{Markup, html};
 
 use super::axis::{TimeAxis, round_up};

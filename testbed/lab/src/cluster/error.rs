@@ -16,7 +16,7 @@ pub enum Error {
     #[error("{0}")]
     Unmet(String),
     #[error("the control socket: {0}")]
-    Api(#[from] holdfast_management::api::ClientError),
+    Api(#[from] holdfast_api::ClientError),
 }
 
 pub type Result<T> = std::result::Result<T, Error>;

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use holdfast_api::types::SessionInfo;
 use holdfast_host::command::run;
 use holdfast_host::wait;
-use holdfast_management::api::types::SessionInfo;
 use holdfast_planted_bugs::table_panic;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_management::api::types::SessionInfo;
+use holdfast_api::types::SessionInfo;
 
 use super::error::{Error, Result};
 use crate::namespace::Namespace;

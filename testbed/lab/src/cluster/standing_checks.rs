@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use holdfast_management::api::{QualityQueryTarget, Reply, Request, TunnelInfo};
+use holdfast_api::{QualityQueryTarget, Reply, Request, TunnelInfo};
 
 use self::billing::BillingComparison;
 use self::canaries::CanarySubscribers;

@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
 
+use holdfast_api::{LineRole, SessionInfo};
 use holdfast_host::apt::install_missing;
 use holdfast_host::command::{current_executable, run};
 use holdfast_host::wait;
@@ -12,7 +13,6 @@ use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::{ANYCAST, CORE};
 use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
-use holdfast_management::api::{LineRole, SessionInfo};
 
 use super::{kill, network};
 

@@ -7,6 +7,7 @@ mod traffic;
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
+use holdfast_api::EthernetInfo;
 use holdfast_host::Error;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::Result;
@@ -16,7 +17,6 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::ethernet::{VlanPort, cable};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
-use holdfast_management::api::EthernetInfo;
 use nix::sys::signal::Signal;
 
 use self::traffic::{PseudowireEndpoint, TrafficThread};

@@ -7,6 +7,7 @@
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
+use holdfast_api::types::SessionInfo;
 use holdfast_host::wait;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
@@ -15,7 +16,6 @@ use holdfast_lab::cluster::topology::CORE6;
 use holdfast_lab::dhcp6::{global_address, start_dhcp6c};
 use holdfast_lab::guest::Guest;
 use holdfast_lab::node_config::USER;
-use holdfast_management::api::types::SessionInfo;
 use ipnet::Ipv6Net;
 
 /// Clock steps in seconds: past T1 (Renew), from there past T2 (Rebind), and past a retransmission timer.

@@ -1,10 +1,10 @@
 //! Shows that the standing check of the forwarding state finds a session that has lost its rate limit.
 
+use holdfast_api::{InjectedFault, TunnelOrSessionId};
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::standing_checks::forwarding;
 use holdfast_lab::node_api;
-use holdfast_management::api::{InjectedFault, TunnelOrSessionId};
 
 /// Damages one XDP entry, and repairs it with a restart.
 pub(crate) fn play(fixture: &mut ChaosFixture) -> Result<()> {

@@ -5,13 +5,13 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_api::{EthernetInfo, TunnelInfo};
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::retry;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::ethernet::{VlanPort, cable, expect_state, frame};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
-use holdfast_management::api::{EthernetInfo, TunnelInfo};
 
 use super::topology::{LAC, NamespacePair, SECRET};
 

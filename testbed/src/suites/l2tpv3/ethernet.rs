@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_api::EthernetInfo;
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::retry;
 use holdfast_lab::error::expect_that;
@@ -11,7 +12,6 @@ use holdfast_lab::ethernet::{BROADCAST, Mac, VlanPort, cable, expect_state, fram
 use holdfast_lab::freeradius::{self, FreeRadius};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
-use holdfast_management::api::EthernetInfo;
 
 use super::topology::{LAC, NamespacePair, SECRET, restart};
 

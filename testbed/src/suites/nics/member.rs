@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use holdfast_api::FastPathStatus;
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
-use holdfast_management::api::FastPathStatus;
 use serde_json::Value;
 
 use super::topology::NicKind;

@@ -8,10 +8,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_aaa::radius::{Builder, Code};
+use holdfast_api::InjectedFault;
 use holdfast_host::{Error, Result};
 use holdfast_lab::load_generator::{AllowedAuthMethods, SessionReport, SessionState};
 use holdfast_lab::node_api;
-use holdfast_management::api::InjectedFault;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 

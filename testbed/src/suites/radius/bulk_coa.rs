@@ -8,13 +8,13 @@ use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use holdfast_aaa::radius::Code;
+use holdfast_api::SessionInfo;
 use holdfast_host::port::unused_port;
 use holdfast_host::{Error, Result};
 use holdfast_lab::load_generator::{
     AllowedAuthMethods, Command, LoadGeneratorConfig, SessionState, Simulator,
 };
 use holdfast_lab::{freeradius, radclient};
-use holdfast_management::api::SessionInfo;
 
 use super::Test;
 use super::fixture::{RadiusFixture, dial, server};

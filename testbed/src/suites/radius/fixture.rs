@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_api::StatusReport;
 use holdfast_host::{Error, Result, wait};
 use holdfast_lab::daemon::Daemon;
 use holdfast_lab::error::expect_that;
@@ -10,7 +11,6 @@ use holdfast_lab::load_generator::{
     AllowedAuthMethods, LoadGeneratorConfig, SessionReport, SessionState, Simulator,
 };
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
-use holdfast_management::api::StatusReport;
 
 /// How long a call may take to come up or to fail.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);

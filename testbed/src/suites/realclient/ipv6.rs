@@ -4,6 +4,7 @@ use std::net::Ipv6Addr;
 use std::thread;
 use std::time::Duration;
 
+use holdfast_api::types::SessionInfo;
 use holdfast_host::{Error, Result};
 use holdfast_lab::dhcp6::{dns_servers, global_address, start_dhcp6c};
 use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
@@ -12,7 +13,6 @@ use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{DELEGATED_POOL, DNS6, IPV6_USER, LINK_POOL, PASSWORD, Server, Settings};
 use holdfast_lab::{CORE_HOST_ADDRESS6, LNS_ADDRESS, Lab};
-use holdfast_management::api::types::SessionInfo;
 use ipnet::Ipv6Net;
 
 use super::traffic::ping_from_behind;

@@ -3,13 +3,13 @@
 use std::thread;
 use std::time::Duration;
 
+use holdfast_api::types::SessionInfo;
 use holdfast_host::{Error, Result};
 use holdfast_lab::dialup::{PppInterface, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{Server, Settings};
 use holdfast_lab::{CORE_HOST_ADDRESS, Lab};
-use holdfast_management::api::types::SessionInfo;
 
 use super::{connect, ping_host_behind, subscriber, with_daemon_log};
 

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::thread;
 use std::time::Duration;
 
+use holdfast_api::SiteInfo;
 use holdfast_host::command::current_executable;
 use holdfast_host::wait;
 use holdfast_host::{Error, Result};
@@ -18,7 +19,6 @@ use holdfast_lab::node_config::{self, NodeUnderTest};
 use holdfast_lab::server::{Server, Settings};
 use holdfast_lab::topology::Veth;
 use holdfast_lab::{CORE_HOST_ADDRESS, Lab};
-use holdfast_management::api::SiteInfo;
 
 use super::traffic::{ping_from, ping_from_behind};
 use super::with_daemon_log;

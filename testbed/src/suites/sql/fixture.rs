@@ -8,6 +8,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_api::StatusReport;
 use holdfast_host::command::run;
 use holdfast_host::process::WAIT_TIMEOUT;
 use holdfast_host::{Error, Result};
@@ -16,7 +17,6 @@ use holdfast_lab::freeradius::{ConfigEdit, FreeRadius, SECRET};
 use holdfast_lab::mariadb::MariaDb;
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
-use holdfast_management::api::StatusReport;
 
 use super::subscribers::{Carrier, PASSWORD};
 

@@ -5,6 +5,7 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
+use holdfast_api::{QualityQueryTarget, Reply, Request};
 use holdfast_host::{Error, Result, command};
 use holdfast_lab::cluster::standing_checks::billing;
 use holdfast_lab::cluster::standing_checks::meter::OneWayTraffic;
@@ -12,7 +13,6 @@ use holdfast_lab::cluster::standing_checks::timeline::{LabSnapshot, ProcessStatu
 use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{FreeRadius, SECRET};
 use holdfast_lab::node_api;
-use holdfast_management::api::{QualityQueryTarget, Reply, Request};
 
 use super::bonded_customer::{ADDRESS, BondedCustomer, PACKET_BYTES, PORTS, ROUND, USERS};
 use super::scenarios::{restart, wait_until_serving};

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use holdfast_api::VrfStatus;
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
-use holdfast_management::api::VrfStatus;
 
 use super::host_faults;
 use super::topology::{HOST, NETWORKS, VrfTopology, add_addresses, shell, vrf_sections};

@@ -118,7 +118,7 @@ pub(super) fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rej
                 }
                 _ => "",
             };
-            throttled!(of Some(from.ip()) => warn, %from, result = holdfast_management::support::disconnect_reasons::describe_result_code(&refusal.result), "SCCRQ refused{remedy}");
+            throttled!(of Some(from.ip()) => warn, %from, result = holdfast_api::support::disconnect_reasons::describe_result_code(&refusal.result), "SCCRQ refused{remedy}");
             let reason =
                 reason::of_refused_tunnel(Why::Protocol, [&refusal.result.text, remedy.as_bytes()].concat());
             record_refusal(&shard.shared, from, b"", Vec::new(), reason);

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::radius::client::DiscardedReply;
+use holdfast_api::support::disconnect_reasons::OVERLOAD_AT_RADIUS;
 use holdfast_cluster::records::{PppRow, Reason, Why};
 use holdfast_lns::reason;
 use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{AuthorizedLogin, CallSetupPhase, CallSetupProgress, LoginDenial, Session};
 use holdfast_lns::tunnel::SessionRequest;
-use holdfast_management::support::disconnect_reasons::OVERLOAD_AT_RADIUS;
 use holdfast_ppp::AuthRequest;
 use holdfast_runtime::messages::{AccessRequestResult, SessionCommand};
 use holdfast_runtime::radius_sockets::{RadiusFailure, RadiusOutcome};

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdfast_api::support::disconnect_reasons::QUOTA_USED_UP;
 use holdfast_cluster::records::{Quota, Reason, Service, SessionRow, Why};
 use holdfast_lns::reason;
 use holdfast_lns::rows::extension_changes::{EntryChange, ExtensionChanges};
@@ -10,7 +11,6 @@ use holdfast_lns::rows::terminating;
 use holdfast_lns::session::LoginDenial;
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
-use holdfast_management::support::disconnect_reasons::QUOTA_USED_UP;
 use holdfast_ppp::Cause;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use holdfast_aaa::radius::{Code, Packet};
 use holdfast_aaa::unverified;
+use holdfast_api::support::disconnect_reasons::OUTAGE_SESSION_ENDED;
 use holdfast_cluster::limits::UNVERIFIED_FROM;
 use holdfast_cluster::records::{Unverified, Why};
 use holdfast_config::{Config, LacConfig};
 use holdfast_lns::reason;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
-use holdfast_management::support::disconnect_reasons::OUTAGE_SESSION_ENDED;
 use holdfast_ppp::mppe::Mode;
 use holdfast_ppp::{AuthRequest, Cause};
 use holdfast_runtime::radius_sockets::RadiusOutcome;

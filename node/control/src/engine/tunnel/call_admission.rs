@@ -1,8 +1,8 @@
 //! The tunnel's side of the admission of calls under [overload](crate::engine::overload).
 
+use holdfast_api::support::disconnect_reasons::OVERLOAD_NOT_ADMITTED;
 use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_lns::reason;
-use holdfast_management::support::disconnect_reasons::OVERLOAD_NOT_ADMITTED;
 use holdfast_protocol::SessionId;
 use holdfast_telemetry::metrics::Counter;
 

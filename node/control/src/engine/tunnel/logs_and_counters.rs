@@ -1,10 +1,10 @@
 //! Counts, logs and traces what happens in a tunnel.
 
+use holdfast_api::support::disconnect_reasons;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_lns::reason;
 use holdfast_lns::tunnel::{CallRefusal, RefusedSessionChange, TunnelCounter};
-use holdfast_management::support::disconnect_reasons;
 use holdfast_protocol::CloseReason;
 use holdfast_protocol::iana::stop_result;
 use holdfast_runtime::messages::SessionCommand;

@@ -1,7 +1,7 @@
 //! Decides which outage or mass disconnect of the timeline an ended call was part of. No I/O.
 
-use holdfast_management::api::EventKind::{MassDisconnect, ProblemRaised};
-use holdfast_management::api::TimelineEvent;
+use holdfast_api::EventKind::{MassDisconnect, ProblemRaised};
+use holdfast_api::TimelineEvent;
 
 use super::classify::Call;
 use super::detector::Input;

@@ -3,11 +3,11 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
+use holdfast_api::support::disconnect_reasons::is_overload;
 use holdfast_cluster::records::Why;
 use holdfast_config::{Config, LacConfig, LacIpsec};
 use holdfast_lns::rows::ethernet;
 use holdfast_lns::tunnel::CallRefusal;
-use holdfast_management::support::disconnect_reasons::is_overload;
 use holdfast_telemetry::names;
 
 use super::detector::Input;

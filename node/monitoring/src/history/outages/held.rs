@@ -1,7 +1,7 @@
 //! Keeps a problem that can no longer be observed, such as the loss of a LAC that has gone, until it is known to be
 //! over.
 
-use holdfast_management::api::{Condition, ConditionCode};
+use holdfast_api::{Condition, ConditionCode};
 use serde::{Deserialize, Serialize};
 
 use super::detector::Ended;
@@ -70,7 +70,7 @@ impl Held {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_management::api::ConditionCode::{LacLoss, RadiusDown};
+    use holdfast_api::ConditionCode::{LacLoss, RadiusDown};
 
     use super::*;
 

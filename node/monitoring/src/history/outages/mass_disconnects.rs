@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_api::frontend::human;
+use holdfast_api::support::disconnect_reasons;
+use holdfast_api::{EventKind, TimelineEvent};
 use holdfast_cluster::records::Why;
-use holdfast_management::api::{EventKind, TimelineEvent};
-use holdfast_management::support::disconnect_reasons;
-use holdfast_service::human;
 
 use super::evidence::Caller;
 use super::known_lacs::KnownLacs;

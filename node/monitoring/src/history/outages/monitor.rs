@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::{CallOutage, Condition, ConditionCode};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::{Reason, SessionRow, Unverified};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{clock, tasks};
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
-use holdfast_management::api::{CallOutage, Condition, ConditionCode};
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::table::RuntimeHandles;

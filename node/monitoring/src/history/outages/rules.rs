@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use holdfast_management::api::ConditionCode;
+use holdfast_api::ConditionCode;
 use holdfast_telemetry::names;
 use serde::{Deserialize, Serialize};
 

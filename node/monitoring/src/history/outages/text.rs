@@ -1,10 +1,10 @@
 //! Describes an outage: what has happened to how many subscribers, the likely cause, and the remedy.
 
+use holdfast_api::Condition;
+use holdfast_api::frontend::human;
+use holdfast_api::support::disconnect_reasons;
 use holdfast_cluster::records::Why;
 use holdfast_lns::reason::TUNNEL_SETUP_FAILED;
-use holdfast_management::api::Condition;
-use holdfast_management::support::disconnect_reasons;
-use holdfast_service::human;
 use holdfast_telemetry::names;
 
 use super::classify::LOCAL_USERS;

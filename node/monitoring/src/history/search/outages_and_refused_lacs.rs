@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::ControlFlow::{Break, Continue};
 
-use holdfast_management::support::RecordPrefilter;
+use holdfast_api::support::RecordPrefilter;
 
 use super::HistoryReader;
 use crate::history::CallRecord;

@@ -1,7 +1,7 @@
 //! Finds the party at fault, from the lines that share a line's symptom. Each line has a limited weight, so
 //! one extreme neighbour proves nothing, and many lines with few probes each still add up.
 
-use holdfast_management::api::{FaultParty, LineSymptom};
+use holdfast_api::{FaultParty, LineSymptom};
 
 use super::{Episode, Evidence, LineRecord, lac, latency, load, loss, sample, silence};
 

@@ -1,6 +1,6 @@
 //! Decides where the loss of a whole LAC has its cause, for the list of problems.
 
-use holdfast_management::api::{FaultParty, LacInfo};
+use holdfast_api::{FaultParty, LacInfo};
 
 use super::MeasurementBin;
 

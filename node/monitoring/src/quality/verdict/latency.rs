@@ -1,6 +1,6 @@
 //! Finds the periods in which a line's latency was well above its own baseline.
 
-use holdfast_management::api::LineSymptom;
+use holdfast_api::LineSymptom;
 
 use super::comparison::Resemblance;
 use super::{BIN_S, BinWidth, BinWindow, Episode, LineRecord, MeasurementBin, STALE_S, TimeSeries, load};

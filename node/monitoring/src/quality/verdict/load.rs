@@ -1,7 +1,7 @@
 //! Decides whether a subscriber's own traffic fills the line. The rate limit plays no part, because probes
 //! bypass it.
 
-use holdfast_management::api::{FaultParty, LineSymptom, Trouble};
+use holdfast_api::{FaultParty, LineSymptom, Trouble};
 
 use super::latency::Baseline;
 use super::{BIN_S, Episode, LineRecord, MeasurementBin};

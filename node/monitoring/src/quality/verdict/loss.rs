@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use holdfast_management::api::LineSymptom;
+use holdfast_api::LineSymptom;
 
 use super::comparison::Resemblance;
 use super::{BIN_S, Episode, LineRecord, MeasurementBin, STALE_S};

@@ -1,7 +1,7 @@
 //! Detects that a line has stopped answering.
 
+use holdfast_api::LineSymptom;
 use holdfast_dataplane::probe::ProbeStreak;
-use holdfast_management::api::LineSymptom;
 
 use super::comparison::Resemblance;
 use super::{BinWidth, Episode, Evidence, LineRecord, MeasurementBin, STALE_S};

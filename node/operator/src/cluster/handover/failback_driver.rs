@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
+use holdfast_api::{ApiError, ClusterOperation};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Health;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::tasks::Task;
 use holdfast_io::{ThreadProgressRegistry, clock};
-use holdfast_management::api::{ApiError, ClusterOperation};
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::failback_timing::{NodeState, RebalanceScope, TunnelGroupReclaimer};

@@ -1,10 +1,10 @@
 //! The warnings of `holdfast cluster status` about members that stall, and about timers that do not fit the round-trip
 //! times.
 
+use holdfast_api::NodeStatus;
 use holdfast_cluster::Timers;
 use holdfast_cluster::limits::TIMERS_FROM;
 use holdfast_cluster::liveness::Health;
-use holdfast_management::api::NodeStatus;
 use holdfast_runtime::members::ClusterTiming;
 
 /// The value of `health` in JSON.

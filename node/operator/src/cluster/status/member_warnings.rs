@@ -1,9 +1,9 @@
 //! The warnings of `holdfast cluster status` about membership, certificates, versions, routes and disks.
 
+use holdfast_api::{Condition, ConditionCode as Code, NodeStatus};
 use holdfast_cluster::{NodeId, replica};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_management::api::{Condition, ConditionCode as Code, NodeStatus};
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_monitoring::watchers::removed_members::removed_text;
 use holdfast_runtime::members::Members;

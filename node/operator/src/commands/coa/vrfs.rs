@@ -6,9 +6,9 @@ use holdfast_aaa::Policies;
 use holdfast_aaa::coa::ack_nak::{ErrorCause, NakReason};
 use holdfast_aaa::radius::classification::ClassifiedAttribute;
 use holdfast_aaa::radius::vrf_names;
+use holdfast_api::support::stored_vrf_name;
 use holdfast_lns::rows::vrf::VrfSettings;
 use holdfast_lns::session_change::SessionSettingsChange;
-use holdfast_management::support::stored_vrf_name;
 use holdfast_runtime::table::indexes::vrfs::VrfIndex;
 
 use super::MatchedSession;

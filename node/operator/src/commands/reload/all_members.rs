@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_cluster::NodeId;
-use holdfast_config::Config;
-use holdfast_management::api::{
+use holdfast_api::{
     ApiError, ClusterReloadReport, ErrorCode, MemberReload, ReloadOptions, ReloadReport, ReloadResult,
 };
+use holdfast_cluster::NodeId;
+use holdfast_config::Config;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::frontend::human;
+use holdfast_api::{Condition, ConditionCode as Code};
 use holdfast_cluster::records::TunnelState;
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::anycast::bird_client::BirdClient;
 use holdfast_io::anycast::bird_config;
-use holdfast_management::api::{Condition, ConditionCode as Code};
-use holdfast_service::human;
 use parking_lot::Mutex;
 
 use crate::NodeBackend;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use holdfast_api::{ApiError, ErrorCode, MemberReload, ReloadReport, ReloadResult};
 use holdfast_config::{Config, ReloadDiff};
 use holdfast_io::anycast::bird_config;
 use holdfast_io::{tasks, xdp};
-use holdfast_management::api::{ApiError, ErrorCode, MemberReload, ReloadReport, ReloadResult};
 use holdfast_runtime::peers::credentials;
 use holdfast_runtime::radius_sockets::tls;
 

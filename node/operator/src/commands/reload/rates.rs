@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::policy::new_rates::{self, RateUpdate};
+use holdfast_api::{ApiError, AppliedRates, ErrorCode};
 use holdfast_cluster::limits::SERVICE_SOURCES_FROM;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::session_commands;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{quota, service_sources};
-use holdfast_management::api::{ApiError, AppliedRates, ErrorCode};
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::members::remote_session_commands::RemoteSessionCommand;
 use tokio::time::{Instant, sleep};

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, HashMap};
 
 use holdfast_aaa::accounting::stored_nas;
 use holdfast_aaa::filter_names::FilterScope;
+use holdfast_api::frontend::human;
 use holdfast_cluster::records::{SessionRow, Unverified};
 use holdfast_config::{AggregateTerms, Config, FilterConfig, PolicyConfig, UserConfig};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_runtime::table::indexes::directory::SessionIndexEntry;
-use holdfast_service::human;
 
 use super::plan::Finding::{self, Conflict, Effect};
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_api::frontend::human;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::TunnelState;
 use holdfast_config::{Config, LacConfig, Secret};
 use holdfast_dataplane::ipsec::Protection;
 use holdfast_lns::rows::ethernet;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
-use holdfast_service::human;
 
 use super::plan::Finding::{self, Conflict, Effect};
 use crate::NodeBackend;

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use holdfast_api::LineQuality;
 use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::access_line;
-use holdfast_management::api::LineQuality;
 use holdfast_monitoring::quality::verdict::sample::{self, LineSample};
 use holdfast_monitoring::quality::verdict::{
     BASELINE_S, EXAMINED_S, Evidence, LineRecord, OtherLac, verdict,

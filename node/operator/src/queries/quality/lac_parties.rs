@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use holdfast_api::{FaultParty, LacInfo};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{FaultParty, LacInfo};
 use holdfast_monitoring::quality::report::RECENT_S;
 use holdfast_monitoring::quality::verdict::lac;
 use holdfast_monitoring::quality::{BinWidth, BinWindow, LineQualityHandle, SeriesKey};

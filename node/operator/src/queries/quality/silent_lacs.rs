@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_api::{Condition, ConditionCode};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{clock, tasks};
-use holdfast_management::api::{Condition, ConditionCode};
 use holdfast_monitoring::quality::verdict::sample::LINES_MAX;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_telemetry::names;

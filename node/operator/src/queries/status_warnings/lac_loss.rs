@@ -1,8 +1,8 @@
 //! Warns when many lines of one LAC lose packets.
 
-use holdfast_management::api::{Condition, ConditionCode as Code, FaultParty, LacInfo};
+use holdfast_api::frontend::human;
+use holdfast_api::{Condition, ConditionCode as Code, FaultParty, LacInfo};
 use holdfast_monitoring::quality::verdict::lac::is_measured;
-use holdfast_service::human;
 
 use crate::ProcessState;
 

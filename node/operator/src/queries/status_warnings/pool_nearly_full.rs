@@ -1,7 +1,7 @@
 //! Warns when a pool has few free addresses or prefixes left.
 
+use holdfast_api::{Condition, ConditionCode as Code};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_management::api::{Condition, ConditionCode as Code};
 
 use crate::backend::pools;
 

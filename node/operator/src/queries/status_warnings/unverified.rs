@@ -2,8 +2,8 @@
 
 use holdfast_aaa::radius::client::test_logins::TestedServer;
 use holdfast_aaa::unverified::OUTAGE_AFTER;
+use holdfast_api::{Condition, ConditionCode as Code};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_management::api::{Condition, ConditionCode as Code};
 
 pub(super) fn test_accounts(shared: &NodeHandles) -> Vec<Condition> {
     let condition = |server: &TestedServer| {
@@ -28,7 +28,7 @@ pub(super) fn outage_sessions(shared: &NodeHandles) -> Option<Condition> {
     let text = format!(
         "an outage of RADIUS has left {}; Holdfast reconnects the lines when RADIUS has accepted the test account for \
          a minute (longer after repeated outages) and has acknowledged their earlier Stops",
-        holdfast_service::human::count(count, "unverified session")
+        holdfast_api::frontend::human::count(count, "unverified session")
     );
     (count > 0).then(|| Condition { subscribers: Some(count), ..Code::UnverifiedSessions.with(text) })
 }

@@ -1,7 +1,7 @@
 //! The warning for each VRF that is down on this node.
 
+use holdfast_api::{Condition, ConditionCode as Code, VrfStatus};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_management::api::{Condition, ConditionCode as Code, VrfStatus};
 
 pub(crate) fn conditions(
     shared: &NodeHandles,
@@ -14,7 +14,7 @@ pub(crate) fn conditions(
                 Some(node) => format!("node {node} forwards its uploads"),
                 None => format!(
                     "no other node can forward for its {}",
-                    holdfast_service::human::count(sessions, "session")
+                    holdfast_api::frontend::human::count(sessions, "session")
                 ),
             };
             Code::VrfDown.about(

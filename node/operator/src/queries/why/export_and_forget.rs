@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use holdfast_api::support::{SearchTermHash, is_same_user};
+use holdfast_api::{ApiError, ErrorCode, Reply, WhyReport};
 use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{ApiError, ErrorCode, Reply, WhyReport};
-use holdfast_management::support::{SearchTermHash, is_same_user};
 use holdfast_runtime::members::call_history_messages;
 use holdfast_runtime::table::ended_calls::HistoryEvent;
 use holdfast_telemetry::names;

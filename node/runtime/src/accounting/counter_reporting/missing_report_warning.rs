@@ -1,7 +1,7 @@
 //! Warns about members that do not report their traffic counters.
 
+use holdfast_api::{Condition, ConditionCode};
 use holdfast_io::clock;
-use holdfast_management::api::{Condition, ConditionCode};
 
 use super::CounterCheckpoint;
 

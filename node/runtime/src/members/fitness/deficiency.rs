@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 
-use holdfast_management::api::{Condition, ConditionCode as Code};
+use holdfast_api::{Condition, ConditionCode as Code};
 use holdfast_telemetry::logging::EscapedText;
 use serde::{Deserialize, Serialize};
 

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
+use holdfast_api::support::CallBloomFilters;
 use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::SessionRow;
 use holdfast_dataplane::sequence::SendSequence;
@@ -13,7 +14,6 @@ use holdfast_lns::rows::multi_line::LineState;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{mppe, v3};
 use holdfast_lns::{ipv6, rows};
-use holdfast_management::support::CallBloomFilters;
 use holdfast_planted_bugs::table_panic;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};

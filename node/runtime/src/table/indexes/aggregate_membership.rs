@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use holdfast_api::AggregateStatus;
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{AggregateTerms, Config};
 use holdfast_dataplane::rate::{AGGREGATES_MAX, AggregateMembership, Aggregates};
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
-use holdfast_management::api::AggregateStatus;
 use parking_lot::Mutex;
 
 /// The numbers, counters and status of this node's aggregates.

@@ -32,6 +32,7 @@ use super::nas_attributes::NasIndex;
 use super::unverified::UnverifiedIndex;
 use super::vrfs::VrfIndex;
 use holdfast_aaa::coa::session_match::IdentifierHash;
+use holdfast_api::support::CallBloomFilters;
 use holdfast_config::{Config, LacConfig};
 use holdfast_dataplane::inner_mtu::UNLIMITED;
 use holdfast_dataplane::ipsec::Mode;
@@ -41,7 +42,6 @@ use holdfast_io::PppFrameAddressing;
 use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId};
 use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
 use holdfast_lns::switching::next_lns_attempts;
-use holdfast_management::support::CallBloomFilters;
 use holdfast_telemetry::names;
 
 use crate::table::indexes::aggregate_membership::AggregateState;

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use holdfast_aaa::prefixes::prefixes_of_row;
+use holdfast_api::support::{AccessLineIds, SearchableCallFields};
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_management::support::{AccessLineIds, SearchableCallFields};
 use ipnet::IpNet;
 
 use crate::table::forwarding::address;

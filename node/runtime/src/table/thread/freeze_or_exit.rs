@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use holdfast_api::TableFailure;
 use holdfast_cluster::{ReplicaError, panics};
 use holdfast_io::clock;
-use holdfast_management::api::TableFailure;
 
 use super::{MESSAGES_PER_ROUND, TableThread};
 use crate::members::{Members, PeerNotification};

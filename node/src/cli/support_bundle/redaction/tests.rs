@@ -1,6 +1,6 @@
+use holdfast_api::TableFailure;
+use holdfast_api::support::disconnect_reasons;
 use holdfast_cluster::panics;
-use holdfast_management::api::TableFailure;
-use holdfast_management::support::disconnect_reasons;
 use holdfast_telemetry::redaction::PersonalData::{Included, Withheld};
 use serde_json::json;
 

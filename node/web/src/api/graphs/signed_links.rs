@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use axum::{Extension, Json};
-use holdfast_management::api::{ErrorCode, SeriesReport};
+use holdfast_api::{ErrorCode, SeriesReport};
 use holdfast_telemetry::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

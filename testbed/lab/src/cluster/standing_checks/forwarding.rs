@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_management::api::{ClientError, ErrorCode, Reply, Request};
+use holdfast_api::{ClientError, ErrorCode, Reply, Request};
 
 use super::{POLL, format_violations, running};
 use crate::cluster::node::Node;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdfast_management::api::{Measurement, SessionInfo, StatusReport, TunnelInfo};
+use holdfast_api::{Measurement, SessionInfo, StatusReport, TunnelInfo};
 
 use super::timeline::{LabSnapshot, TimeSpan, Timeline};
 

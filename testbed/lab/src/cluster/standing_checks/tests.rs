@@ -2,7 +2,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use holdfast::call::echo_request;
-use holdfast_management::api::{Measurement, PoolStatus, SessionInfo, TunnelInfo};
+use holdfast_api::{Measurement, PoolStatus, SessionInfo, TunnelInfo};
 
 use super::billing;
 use super::meter::{CallTraffic, ForwardedBytes, OneWayTraffic, TrafficMeter};

@@ -14,12 +14,12 @@ use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_api::TunnelInfo;
 use holdfast_lab::cleanup;
 use holdfast_lab::cluster::membership;
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_lab::topology::Veth;
-use holdfast_management::api::TunnelInfo;
 
 use super::super::cores::CpuCoreAssignment;
 use super::super::counter::InterfaceCounterReader;

@@ -4,6 +4,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use holdfast_api::types::SessionInfo;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::features::radius::COA_PORT;
 use holdfast_lab::cluster::fixture::ChaosFixture;
@@ -11,7 +12,6 @@ use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::freeradius::{AccountingRecord, SECRET};
 use holdfast_lab::load_generator::{Command, Impairment};
 use holdfast_lab::radclient;
-use holdfast_management::api::types::SessionInfo;
 use rand::RngExt;
 
 use super::{check_accounting, subscriber_records, wait_until};

@@ -4,9 +4,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use holdfast_api::LineSymptom;
 use holdfast_dataplane::SessionTotals;
 use holdfast_dataplane::probe::{LineProber, LineQualityMeter, ProbeSchedule, ProbeSettings};
-use holdfast_management::api::LineSymptom;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use crate::quality::memory::BinsOfPeriod;

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use holdfast_management::api::LineSymptom::{Latency, Load, Loss, Silence};
-use holdfast_management::api::{FaultParty, LineQuality, LineVerdict};
+use holdfast_api::LineSymptom::{Latency, Load, Loss, Silence};
+use holdfast_api::{FaultParty, LineQuality, LineVerdict};
 
 use super::network::{Dice, Network, Scope};
 use crate::quality::BinWidth;
