@@ -472,7 +472,7 @@ fn parse(commit: &str) -> Cli {
 /// Runs the `holdfast` program. `--version` prints `commit`.
 pub fn main(commit: &str) -> ExitCode {
     let _flush = holdfast_telemetry::logging::stderr::FlushOnExit;
-    holdfast_operator::support_facts::COMMIT.get_or_init(|| commit.to_owned());
+    holdfast_daemon::support_facts::COMMIT.get_or_init(|| commit.to_owned());
     let result = match parse(commit).command {
         None => output::print(Cli::command().render_help()),
         Some(Command::Run(args)) => return run::run(args),

@@ -24,7 +24,7 @@ mod start;
 mod startup_status;
 mod stop;
 
-pub(crate) use holdfast_operator::ConfigSource;
+pub(crate) use holdfast_daemon::ConfigSource;
 pub(crate) use start::StartError;
 
 use std::path::{Path, PathBuf};
@@ -33,14 +33,14 @@ use std::sync::Arc;
 
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
+use holdfast_daemon::recovery::last_activity::SavedLastPacketTimes;
+use holdfast_daemon::recovery::{obsolete_data_dir, promotion};
+use holdfast_daemon::watchers::reload_on_change::FileWatcher;
+use holdfast_daemon::watchers::thread_health::HealthMonitor;
+use holdfast_daemon::{NodeBackend, StopReason};
 use holdfast_io::anycast::ParentConnection;
 use holdfast_io::process::host;
 use holdfast_io::tasks;
-use holdfast_monitoring::watchers::reload_on_change::FileWatcher;
-use holdfast_monitoring::watchers::thread_health::HealthMonitor;
-use holdfast_operator::recovery::last_activity::SavedLastPacketTimes;
-use holdfast_operator::recovery::{obsolete_data_dir, promotion};
-use holdfast_operator::{NodeBackend, StopReason};
 use holdfast_telemetry::logging::LogLevelHandle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;

@@ -168,7 +168,7 @@ fn backup_that_does_not_fit_is_removed() {
     with_small_disk(|_, dir| {
         fs::write(dir.join("segment-1"), "entries").expect("written");
         fill_free_space(dir);
-        holdfast_operator::recovery::back_up(dir).expect_err("the disk is full");
+        holdfast_daemon::recovery::back_up(dir).expect_err("the disk is full");
         assert_eq!(fs::read_dir(dir).expect("a list").count(), 2);
     });
 }

@@ -1,10 +1,10 @@
-//! What a node checks and records: periodic health checks, the call history, line measurements, the timeline,
-//! and the HTTP endpoints for health and metrics.
+//! What a node records: the call history, line measurements and the timeline. Also the HTTP server for health checks
+//! and metrics.
 
 pub mod background;
 mod backup_lines;
+pub mod disk_space;
 pub mod history;
 pub mod http;
 pub mod quality;
 pub mod timeline;
-pub mod watchers;

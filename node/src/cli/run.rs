@@ -7,10 +7,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use holdfast_config::{Config, DevSetup, LoadError};
+use holdfast_daemon::recovery::promotion;
 use holdfast_io::anycast::ParentConnection;
 use holdfast_io::anycast::parent_process::{self, ParentError};
 use holdfast_io::process::host;
-use holdfast_operator::recovery::promotion;
 use holdfast_runtime::peers::credentials;
 use holdfast_telemetry::logging;
 use nix::sys::resource::{Resource, setrlimit};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_api::frontend::human;
 use holdfast_api::{ClientError, ErrorCode, Reply, Request, RequestOptions};
-use holdfast_operator::commands::shutdown::ALREADY_STOPPING;
+use holdfast_daemon::commands::shutdown::ALREADY_STOPPING;
 
 use super::cluster::wait_for_turn::{self, LockTimeoutArgs, WaitOutcome};
 use super::request::unexpected_reply;

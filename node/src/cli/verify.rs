@@ -55,7 +55,7 @@ fn check(node: &NodeArgs) -> Result<Vec<VerifiedItem>, CliError> {
         Ok(_) => Err(unexpected_reply()),
         Err(CliError::Client(error)) if node.socket.is_none() && node.data.is_none() && !node.dev => {
             let config = super::load_config(node.config.as_deref().unwrap_or(Path::new(STANDARD_FILE)))?;
-            let mut items = holdfast_operator::verify::host(&config, &[]);
+            let mut items = holdfast_daemon::verify::host(&config, &[]);
             let why = request_reply(node, Request::Status { counters: false }).err().unwrap_or(error.into());
             items.push(VerifiedItem { node: config.node.id.get(), ..Failed.of("daemon", why.to_string()) });
             items.push(

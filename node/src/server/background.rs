@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_api as api;
+use holdfast_daemon::cluster::member_rpc::MemberRpc;
+use holdfast_daemon::watchers::frozen_member_poll;
+use holdfast_daemon::watchers::readiness::ReadinessSources;
+use holdfast_daemon::watchers::spawn_watchers;
+use holdfast_daemon::{NodeBackend, NodeHealth, StopReason, systemd_status};
 use holdfast_io::tasks::{Phase, Task};
-use holdfast_monitoring::background::{spawn_recorders, spawn_watchers};
-use holdfast_monitoring::watchers::frozen_member_poll;
-use holdfast_monitoring::watchers::readiness::ReadinessSources;
-use holdfast_operator::cluster::member_rpc::MemberRpc;
-use holdfast_operator::{NodeBackend, NodeHealth, StopReason, systemd_status};
+use holdfast_monitoring::background::spawn_recorders;
 use holdfast_runtime::accounting::{self, DirectAccountingClient, DirectOrRelayedClient};
 use holdfast_telemetry::metrics::Metrics;
 use holdfast_telemetry::throttled;
@@ -41,7 +42,7 @@ pub(super) fn spawn(node: &mut RunningNode, backend: &Arc<NodeBackend>, stop: mp
     tasks.spawn(Task::essential("aggregate-reloads"), &shared.common, aggregates::regroup_after_reloads);
 
     let all_members = MemberRpc::start(backend.for_frequent_requests());
-    holdfast_operator::background::spawn(tasks, &all_members, std::mem::take(coa));
+    holdfast_daemon::background::spawn(tasks, &all_members, std::mem::take(coa));
     if let Some(web) = &front.web {
         web.hand_over(all_members);
     }

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_config::Config;
+use holdfast_daemon::recovery::obsolete_data_dir;
 use holdfast_io::atomic_file;
-use holdfast_operator::recovery::obsolete_data_dir;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::peers::StoredMembership;
 use tokio::time::{Instant, sleep};

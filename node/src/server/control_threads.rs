@@ -11,8 +11,8 @@ use actix::prelude::*;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::actors::shard::{Inbox, ShardActor};
 use holdfast_control::engine::{RestoreReason, restore_tunnels};
+use holdfast_daemon::StopReason;
 use holdfast_io::{ThreadProgressRegistry, clock};
-use holdfast_operator::StopReason;
 use holdfast_telemetry::metrics::Counter;
 use tokio::sync::{Mutex, mpsc, oneshot};
 

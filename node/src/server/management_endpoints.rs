@@ -5,10 +5,10 @@ use std::sync::{Arc, OnceLock};
 
 use holdfast_api::Listener;
 use holdfast_config::Config;
+use holdfast_daemon::NodeHealth;
+use holdfast_daemon::cluster::frozen_queries;
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::http::{self, MonitoringSource};
-use holdfast_operator::NodeHealth;
-use holdfast_operator::cluster::frozen_queries;
 use holdfast_telemetry::metrics::{Limit, Metrics};
 
 use super::start::StartError;

@@ -15,6 +15,11 @@ use holdfast_config::{Config, TunMode};
 use holdfast_control::actors::context::{NodeHandles, SystemClock};
 use holdfast_control::actors::shard::inbox;
 use holdfast_control::engine::{ControlPlaneState, EngineHandles};
+use holdfast_daemon::cluster::finalization::UpgradeFinalizer;
+use holdfast_daemon::cluster::rolling_restart;
+use holdfast_daemon::recovery::{hold_down, obsolete_data_dir, promotion};
+use holdfast_daemon::watchers::protected_addresses;
+use holdfast_daemon::{ProcessState, StopReason, xdp_attach_timing};
 use holdfast_io::anycast::{AnycastService, ParentConnection};
 use holdfast_io::coa_socket::CoaSocket;
 use holdfast_io::netlink::NotrackTable;
@@ -29,11 +34,6 @@ use holdfast_monitoring::history::{self, CallHistory};
 use holdfast_monitoring::http::HttpError;
 use holdfast_monitoring::quality::LineQualityHandle;
 use holdfast_monitoring::timeline::{StopCause, StopRecorder, Timeline};
-use holdfast_monitoring::watchers::protected_addresses;
-use holdfast_operator::cluster::finalization::UpgradeFinalizer;
-use holdfast_operator::cluster::rolling_restart;
-use holdfast_operator::recovery::{hold_down, obsolete_data_dir, promotion};
-use holdfast_operator::{ProcessState, StopReason, xdp_attach_timing};
 use holdfast_runtime::accounting::{CounterCheckpoint, interim_interval_s};
 use holdfast_runtime::keeper::{
     DaemonDescriptors, InheritedResources, KeeperDescriptorSync, StartupKeeperConnection,
@@ -171,7 +171,7 @@ impl RunningNode {
         let untracked = exempt_from_conntrack(&config, tun.is_ok());
         let mut sockets = SocketGroup::adopt(&config.node.listen, count, std::mem::take(&mut claim.sockets))?;
         kernel_setup::suppress_port_unreachable(&config, tun.is_ok());
-        let over_ip = holdfast_operator::IpTransportState::open(&config, &mut sockets);
+        let over_ip = holdfast_daemon::IpTransportState::open(&config, &mut sockets);
         let own = resources_for_keeper(&config, &sockets, tun.as_ref().ok(), &mut claim);
         let coa = CoaSocket::open(&config.coa.listen)?;
         let registry = Arc::new(ThreadProgressRegistry::default());

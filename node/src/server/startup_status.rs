@@ -13,9 +13,9 @@ use holdfast_api::{
 };
 use holdfast_cluster::NodeId;
 use holdfast_config::Config;
+use holdfast_daemon::recovery::promotion::{self, PromotionCandidate};
 use holdfast_io::process::service_manager;
 use holdfast_monitoring::timeline::Timeline;
-use holdfast_operator::recovery::promotion::{self, PromotionCandidate};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::TableHandle;
 use holdfast_telemetry::metrics::Metrics;

@@ -4,13 +4,13 @@ use std::process::ExitCode;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use holdfast_daemon::StopReason;
+use holdfast_daemon::cluster::{add_and_remove, handover};
+use holdfast_daemon::recovery::obsolete_data_dir;
+use holdfast_daemon::watchers::thread_health::HealthMonitor;
 use holdfast_io::tasks::Phase;
 use holdfast_lns::terminate_cause;
 use holdfast_monitoring::timeline::StopCause;
-use holdfast_monitoring::watchers::thread_health::HealthMonitor;
-use holdfast_operator::StopReason;
-use holdfast_operator::cluster::{add_and_remove, handover};
-use holdfast_operator::recovery::obsolete_data_dir;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_runtime::accounting::shutdown;

@@ -26,8 +26,8 @@ use axum::response::Response;
 
 pub use self::server::{Server, StartError};
 use holdfast_config::Config;
-use holdfast_operator::NodeBackend;
-use holdfast_operator::cluster::member_rpc::MemberRpc;
+use holdfast_daemon::NodeBackend;
+use holdfast_daemon::cluster::member_rpc::MemberRpc;
 use holdfast_telemetry::metrics::Metrics;
 
 /// The Content-Security-Policy: no inline script or style, nothing from another origin, and no framing.

@@ -2,7 +2,7 @@
 //! another node, and defines the messages between nodes about them.
 //!
 //! [`holdfast_lns::handover_timing`] decides when a group may move, and the daemon's
-//! `holdfast_operator::cluster::handover` moves it.
+//! `holdfast_daemon::cluster::handover` moves it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use holdfast_api::SupportFile;
-use holdfast_operator::support_facts::{CONFIG_FILE, program_version};
+use holdfast_daemon::support_facts::{CONFIG_FILE, program_version};
 use holdfast_telemetry::redaction::PersonalData;
 use serde_json::json;
 use time::OffsetDateTime;

@@ -9,7 +9,7 @@ use holdfast_api::{
     TimelineQuery,
 };
 use holdfast_cluster::NodeId;
-use holdfast_operator::support_facts::{Jobs, STATUS_FILE};
+use holdfast_daemon::support_facts::{Jobs, STATUS_FILE};
 use holdfast_telemetry::redaction::PersonalData;
 use serde_json::{Value, json};
 

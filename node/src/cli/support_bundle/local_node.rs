@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use holdfast_api::{SupportFacts, SupportFile, TimelineQuery, TimelineReport};
 use holdfast_config::{Config, LenientConfig, STANDARD_FILE, dev};
+use holdfast_daemon::support_facts::{CONFIG_FILE, FILE_TIMEOUT, Jobs, host_files};
 use holdfast_monitoring::timeline;
-use holdfast_operator::support_facts::{CONFIG_FILE, FILE_TIMEOUT, Jobs, host_files};
 use holdfast_telemetry::redaction::PersonalData;
 
 use crate::cli::{CliError, NodeArgs, socket_selection};

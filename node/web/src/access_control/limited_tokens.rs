@@ -7,7 +7,7 @@ use axum::http::Method;
 use axum::http::request::Parts;
 use holdfast_api::ErrorCode;
 use holdfast_config::AccountConfig;
-use holdfast_operator::queries::realm_view::RealmView;
+use holdfast_daemon::queries::realm_view::RealmView;
 use holdfast_telemetry::metrics::Counter;
 
 use super::AuthenticatedAccount;

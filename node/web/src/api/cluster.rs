@@ -7,7 +7,7 @@ use holdfast_api::{
     ConfigOperation, Finalized, ReloadOptions, ReloadReport, Request, RequestOptions, StatusReport,
 };
 use holdfast_cluster::NodeId;
-use holdfast_operator::cluster::member_rpc::MemberRequest;
+use holdfast_daemon::cluster::member_rpc::MemberRequest;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
@@ -267,7 +267,7 @@ async fn reload_all(
 ) -> Result<Json<ClusterReloadReport>> {
     let options = ReloadOptions { all: true, dry_run: it.dry_run, force: it.force };
     let request = Request::Configuration { operation: ConfigOperation::Reload(options) };
-    Ok(Json(web.recorded(&audit, request, holdfast_operator::reload_members(web.backend(), options)).await?))
+    Ok(Json(web.recorded(&audit, request, holdfast_daemon::reload_members(web.backend(), options)).await?))
 }
 
 /// Give online sessions the current rates of their policies
@@ -277,7 +277,7 @@ async fn reload_all(
     responses((status = 200, description = "The progress.", body = AppliedRates)))]
 async fn apply_rates(web: WebStateExtractor, audit: Audit) -> Result<Json<AppliedRates>> {
     let request = Request::Configuration { operation: ConfigOperation::ApplyRates };
-    Ok(Json(web.recorded(&audit, request, holdfast_operator::apply_rates(web.backend())).await?))
+    Ok(Json(web.recorded(&audit, request, holdfast_daemon::apply_rates(web.backend())).await?))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -16,7 +16,7 @@ use holdfast_api::{
     ApiBackend, ApiError, Condition, ErrorCode, OperatorAction, PastCall, SessionInfo, TraceLine,
 };
 use holdfast_config::Role;
-use holdfast_operator::queries::web_queries::CallNotification;
+use holdfast_daemon::queries::web_queries::CallNotification;
 use holdfast_telemetry::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use holdfast_cluster::limits::ROUTE_POLL_INTERVAL_MS;
 use holdfast_cluster::reachability::{Found, Lookout, Reachability};
+use holdfast_daemon::watchers::announcement_damping::AnnouncementDamper;
+use holdfast_daemon::watchers::reachability::{LacSampler, check_core};
+use holdfast_daemon::watchers::readiness::ReadinessInputs;
 use holdfast_io::anycast::AnnouncementLevel;
-use holdfast_monitoring::watchers::announcement_damping::AnnouncementDamper;
-use holdfast_monitoring::watchers::reachability::{LacSampler, check_core};
-use holdfast_monitoring::watchers::readiness::ReadinessInputs;
 use holdfast_runtime::members::placement::{best_reachability, others_reach_core};
 
 use super::process::Process;

@@ -1,5 +1,5 @@
 //! Simulates failures of the trunk (the local VLAN interface on which Ethernet pseudowires end), and the
-//! daemon's reaction (`watchers/trunks.rs` and `operator/cluster/pseudowire_failover.rs`).
+//! daemon's reaction (`watchers/trunks.rs` and `daemon/cluster/pseudowire_failover.rs`).
 
 use std::time::Duration;
 

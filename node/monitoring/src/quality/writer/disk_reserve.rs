@@ -5,8 +5,8 @@ use std::io;
 use holdfast_io::clock;
 use holdfast_telemetry::metrics::Limit;
 
+use crate::disk_space;
 use crate::quality::LineQualityHandle;
-use crate::watchers::disk_space;
 
 /// The free space that the series leave for the Raft log, in addition to space for two snapshots. It is twice
 /// the level at which a node warns.

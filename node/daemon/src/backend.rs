@@ -18,6 +18,8 @@ pub(super) use self::listing::{list_sessions, page_of, tunnel_state};
 use self::listing::{rows_after, tunnel_info};
 use self::status::{StateCounts, counts};
 pub(super) use self::status::{pools, radius_status, update_limit_usage};
+use crate::watchers::reachability::RoutingStatus;
+use crate::watchers::readiness::{ReadinessSources, ServiceProblem};
 use holdfast_aaa::Filters;
 use holdfast_api::{
     ApiBackend, ApiError, ClusterOperation, ClusterStatus, Condition, ConfigOperation, ErrorCode,
@@ -27,11 +29,9 @@ use holdfast_api::{
 };
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{ThreadProgressRegistry, clock};
+use holdfast_monitoring::disk_space::DiskSpace;
 use holdfast_monitoring::history::CallHistory;
 use holdfast_monitoring::quality::LineQualityHandle;
-use holdfast_monitoring::watchers::disk_space::DiskSpace;
-use holdfast_monitoring::watchers::reachability::RoutingStatus;
-use holdfast_monitoring::watchers::readiness::{ReadinessSources, ServiceProblem};
 use holdfast_runtime::accounting::CounterCheckpoint;
 use holdfast_runtime::keeper::KeeperDescriptorSync;
 use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
@@ -260,10 +260,8 @@ impl ApiBackend for NodeBackend {
             shards: self.shards(&census.tunnel_ids, &census.session_tunnels),
             table: shared.table.published().status(),
             finalization: self.process.finalization.pending(shared),
-            ride_through_remaining_seconds: holdfast_monitoring::watchers::ride_through_status::remaining(
-                shared,
-            )
-            .map(|time| time.as_secs()),
+            ride_through_remaining_seconds: crate::watchers::ride_through_status::remaining(shared)
+                .map(|time| time.as_secs()),
             ipsec: ipsec::status(shared),
             fast_path: fast_path::build_status(&shared.dataplane, self.process.deposit.as_deref()),
             tun: TunStatus {

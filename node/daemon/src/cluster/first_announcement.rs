@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use crate::watchers::readiness::NotAnnouncedReason;
 use holdfast_api::{ApiError, ErrorCode};
 use holdfast_io::anycast::AnnouncementLevel;
-use holdfast_monitoring::watchers::readiness::NotAnnouncedReason;
 
 use super::member_rpc::{MemberRequest, MemberRpc};
 use crate::NodeBackend;

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::watchers::fitness_poll;
+use crate::watchers::readiness::ServiceProblem;
 use holdfast_aaa::radius::client::{Health, ServerState};
 use holdfast_api::{PoolStatus, PrefixPoolStatus};
 use holdfast_cluster::Table;
@@ -12,8 +14,6 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
-use holdfast_monitoring::watchers::fitness_poll;
-use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_runtime::members::config_consistency::MemberMismatch;
 use holdfast_runtime::members::fitness::MissingCapability;
 use holdfast_runtime::peers::credentials;
@@ -142,7 +142,7 @@ fn process_metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, process: 
             "ride_through_remaining_seconds",
             "For how much longer the node keeps its tunnels alive without a quorum; 0 if it is not riding through.",
             &[],
-            holdfast_monitoring::watchers::ride_through_status::remaining(shared).map_or(0, |time| time.as_secs()),
+            crate::watchers::ride_through_status::remaining(shared).map_or(0, |time| time.as_secs()),
         );
     }
     out.gauge(

@@ -5,13 +5,13 @@ mod member_warnings;
 
 use std::collections::BTreeMap;
 
+use crate::watchers::fitness_poll;
 use holdfast_api::{ApiError, ClusterStatus, ConditionCode as Code, NodeStatus, RevokedCertificate};
 use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_cluster::table::Table;
 use holdfast_cluster::{NodeId, replica};
 use holdfast_config::{Config, MemberConfig};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_monitoring::watchers::fitness_poll;
 use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::peers::PeerStatus;

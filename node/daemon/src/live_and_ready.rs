@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::watchers::frozen_member_poll;
+use crate::watchers::readiness::ServiceProblem;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::tunnel::CallRefusal;
 use holdfast_monitoring::http::MonitoringSource;
-use holdfast_monitoring::watchers::frozen_member_poll;
-use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 

@@ -9,12 +9,12 @@ pub(crate) mod vrfs_down;
 
 use std::collections::BTreeMap;
 
+use crate::watchers::readiness::ServiceProblem;
+use crate::watchers::{fitness_poll, removed_members, ride_through_status, thread_health};
 use holdfast_api::frontend::human;
 use holdfast_api::{Condition, ConditionCode as Code, EthernetInfo, RadiusStatus, SiteInfo};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_monitoring::watchers::readiness::ServiceProblem;
-use holdfast_monitoring::watchers::{fitness_poll, removed_members, ride_through_status, thread_health};
 use parking_lot::Mutex;
 
 use super::{fast_path, ipsec, pseudowires, sites};

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::watchers::frozen_member_poll::text;
 use holdfast_api::{
     ApiError, Condition, ConditionCode, ErrorCode, NodeStatus, TableFailure, TunnelInfo, TunnelOrSessionId,
 };
@@ -12,7 +13,6 @@ use holdfast_cluster::liveness::Health;
 use holdfast_cluster::{Initiator, NodeId};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
-use holdfast_monitoring::watchers::frozen_member_poll::text;
 use holdfast_protocol::{Group, TunnelId};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;

@@ -12,13 +12,13 @@ mod tunnel_effects;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::watchers::unsupported_sections;
 use holdfast_aaa::radius::client::Settings;
 use holdfast_aaa::{Filters, LocalUsers, Policies};
 use holdfast_api::{ApiError, ErrorCode, EventKind, ReloadReport, TimelineEvent};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::admission_limits;
-use holdfast_monitoring::watchers::unsupported_sections;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::forwarding::route_sync::PoolNetworks;
 use holdfast_telemetry::metrics::Counter;

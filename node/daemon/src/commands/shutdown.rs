@@ -1,11 +1,11 @@
 //! Keeps an operator from stopping a node that rides through. Such a node cannot hand its sessions over, and its next
 //! process would forward nothing without a quorum.
 
+use crate::watchers::ride_through_status;
 use holdfast_api::frontend::human;
 use holdfast_api::{ApiError, ErrorCode};
 use holdfast_io::clock;
 use holdfast_lns::ride_through::decision::RideThroughMode;
-use holdfast_monitoring::watchers::ride_through_status;
 use holdfast_runtime::table::RuntimeHandles;
 
 /// The reply to a request to stop a node that has begun to stop.

@@ -7,6 +7,8 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crate::watchers::fitness_poll;
+use crate::watchers::readiness::ServiceProblem;
 use holdfast_api::support::{
     AccessLineIds, MatchQuality, RealmFilter, SearchableCallFields, SubscriberQuery, disconnect_reasons,
 };
@@ -21,8 +23,6 @@ use holdfast_io::clock;
 use holdfast_lns::rows::ethernet::display_name;
 use holdfast_lns::rows::session_kind::is_connecting;
 use holdfast_monitoring::history::{CallRecord, HistoryReader, MatchingCalls};
-use holdfast_monitoring::watchers::fitness_poll;
-use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_runtime::members::diagnostic_queries::DiagnosticQuery;
 use holdfast_runtime::members::fitness::MissingCapability;
 use holdfast_runtime::table::indexes::directory::{SessionIndexEntry, TunnelIndexEntry};
@@ -238,8 +238,7 @@ fn node_problems(shared: &NodeHandles, process: &ProcessState, sessions: &[Sessi
     let ours = process.hindrances(shared).into_iter().filter(|_| is_ours);
     let ours = ours.filter(|one| !matches!(one, ServiceProblem::Unfit(_)));
     // Without a quorum, this node serves all sessions, whichever node owns them.
-    let riding =
-        holdfast_monitoring::watchers::ride_through_status::condition(shared).map(|condition| condition.text);
+    let riding = crate::watchers::ride_through_status::condition(shared).map(|condition| condition.text);
     let vrfs = vrfs_down::conditions(shared, |vrf| {
         vrf.relay.is_none() && sessions.iter().any(|session| session.vrf == vrf.name)
     });

@@ -1,9 +1,10 @@
-//! Handlers for the queries and commands that a running node receives from operators and RADIUS servers.
+//! What a running node does besides forwarding and calls: it serves operators and CoA clients, and watches itself.
 //!
 //! * `backend` serves the control socket and the web server. It calls `queries` to read state, `commands` to
 //!   change sessions and settings, and `cluster` for membership, handovers, rolling restarts and upgrades.
 //! * Any node accepts a command, and passes it to the session's owner or to the leader if necessary.
 //! * `background` starts the tasks, and reports those that have failed.
+//! * `watchers` are the periodic checks.
 //! * `recovery` promotes a node after the loss of a quorum.
 //! * `live_and_ready` and `prometheus` supply the HTTP endpoints, and `systemd_status` reports the health to
 //!   systemd.
@@ -23,6 +24,7 @@ pub mod recovery;
 pub mod support_facts;
 pub mod systemd_status;
 pub mod verify;
+pub mod watchers;
 pub mod xdp_attach_timing;
 
 pub use commands::reload::{apply_rates, reload_members};

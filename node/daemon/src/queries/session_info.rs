@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use crate::watchers::path_mtu_poll_and_warning;
 use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_aaa::radius::quota;
 use holdfast_api::support::AccessLineIds;
@@ -14,7 +15,6 @@ use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{grant_row, mppe};
 use holdfast_lns::{access_line, rows};
-use holdfast_monitoring::watchers::path_mtu_poll_and_warning;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::accounting::CounterCheckpoint;

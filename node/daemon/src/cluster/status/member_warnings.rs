@@ -1,11 +1,11 @@
 //! The warnings of `holdfast cluster status` about membership, certificates, versions, routes and disks.
 
+use crate::watchers::readiness::ServiceProblem;
+use crate::watchers::removed_members::removed_text;
 use holdfast_api::{Condition, ConditionCode as Code, NodeStatus};
 use holdfast_cluster::{NodeId, replica};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_monitoring::watchers::readiness::ServiceProblem;
-use holdfast_monitoring::watchers::removed_members::removed_text;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::peers::credentials;
 
@@ -150,7 +150,7 @@ pub(super) fn local_conditions(
     let removed = members.is_removed(node).then(|| Code::Removed.with(removed_text(node)));
     let all = removed
         .into_iter()
-        .chain(holdfast_monitoring::watchers::ride_through_status::condition(shared))
+        .chain(crate::watchers::ride_through_status::condition(shared))
         .chain(certificate_conditions(&config, members))
         .chain(process.space.warning().map(|text| Code::DiskLow.with(text)))
         .chain(others.map(|one| one.condition()))

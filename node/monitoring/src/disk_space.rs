@@ -15,7 +15,7 @@ use nix::sys::statvfs::statvfs;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// Less free space than this causes a warning. It is enough for 16 segments of the Raft log.
-pub(crate) const FREE_SPACE_MIN_MIB: u64 = 256;
+pub const FREE_SPACE_MIN_MIB: u64 = 256;
 
 /// How often the free space is checked.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -53,7 +53,7 @@ fn free_mib(dir: &Path) -> Option<u64> {
 }
 
 /// Returns the bytes that are available to an unprivileged process on a directory's volume.
-pub(crate) fn free_bytes(dir: &Path) -> std::io::Result<u64> {
+pub fn free_bytes(dir: &Path) -> std::io::Result<u64> {
     let found = statvfs(dir)?;
     Ok(found.blocks_available().saturating_mul(found.fragment_size()))
 }
