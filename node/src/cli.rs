@@ -41,7 +41,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use holdfast_api::frontend::human;
 use holdfast_api::{ClientError, TunnelOrSessionId};
 use holdfast_config::{Config, LoadError, STANDARD_FILE};
-use holdfast_runtime::peers::credentials;
+use holdfast_members::peers::credentials;
 use holdfast_telemetry::names;
 
 /// The exit codes for errors. See [`CliError::exit_code`].

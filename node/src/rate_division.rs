@@ -13,9 +13,9 @@ use holdfast_dataplane::rate::division::{
 };
 use holdfast_io::clock;
 use holdfast_io::tasks::Task;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::members::topics::{Topic, TopicListener};
-use holdfast_runtime::peers::Frame;
+use holdfast_members::Members;
+use holdfast_members::peers::Frame;
+use holdfast_members::topics::{Topic, TopicListener};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use parking_lot::Mutex;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use holdfast_config::{ClusterConfig, MemberConfig};
 use holdfast_host::wait::wait_until;
-use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
-use holdfast_runtime::peers::{
+use holdfast_members::peers::certificate_authority::{CertificateAuthority, Validity};
+use holdfast_members::peers::{
     Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig, PeersHandle, StoredMembership,
 };
 use holdfast_telemetry::metrics::Metrics;

@@ -13,10 +13,10 @@ use holdfast_cluster::Table;
 use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
+use holdfast_members::config_consistency::MemberMismatch;
+use holdfast_members::fitness::MissingCapability;
+use holdfast_members::peers::credentials;
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
-use holdfast_runtime::members::config_consistency::MemberMismatch;
-use holdfast_runtime::members::fitness::MissingCapability;
-use holdfast_runtime::peers::credentials;
 use holdfast_telemetry::metrics::LimitRow;
 
 use super::backend::{ProcessState, update_limit_usage};

@@ -16,7 +16,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::Dataplane;
 use holdfast_io::tasks::Task;
 use holdfast_io::xdp::{ConfiguredAddresses, FastPath, LinksBeforeReset};
-use holdfast_runtime::members::Members;
+use holdfast_members::Members;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 

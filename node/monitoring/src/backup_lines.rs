@@ -25,8 +25,8 @@ use holdfast_dataplane::DropReason;
 use holdfast_dataplane::probe::line_check::LineCheck;
 use holdfast_io::clock;
 use holdfast_lns::line_silence::{LineChange, Observation};
+use holdfast_members::topics::Topic;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
-use holdfast_runtime::members::topics::Topic;
 use holdfast_runtime::messages::{SessionCommand, TunnelCommand};
 use tokio::time::sleep;
 

@@ -46,8 +46,8 @@ use self::messages::Message;
 use self::probe_planner::ProbingPauseReason;
 pub use self::query::{BinWindow, QueryResult, SeriesKeyRange};
 pub use self::series::{TimeSeries, of_line};
-use holdfast_runtime::members::topics::{Topic, TopicHandler};
-use holdfast_runtime::peers::Frame;
+use holdfast_members::peers::Frame;
+use holdfast_members::topics::{Topic, TopicHandler};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 

@@ -54,9 +54,9 @@ use tokio::task::{JoinError, JoinSet};
 
 use self::interims::DueInterimUpdate;
 use self::outbox::{OutboxDelivery, OutboxPage, PROPOSAL_TIMEOUT, StoredStops};
-use crate::members::topics::Topic;
 use crate::table::{ProposalReplyTarget, RuntimeHandles, TableHandle};
-use crate::traffic::TrafficTotals;
+use holdfast_members::topics::Topic;
+use holdfast_members::traffic::TrafficTotals;
 
 /// How often the task polls for events without a notification: due Interim-Updates and changes of group
 /// ownership.

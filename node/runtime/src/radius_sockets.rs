@@ -28,7 +28,7 @@ use tokio::sync::mpsc;
 use self::connection::RadiusConnection;
 
 mod connection;
-pub(crate) mod server_name;
+mod server_name;
 pub mod tls;
 mod udp;
 

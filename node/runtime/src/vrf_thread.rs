@@ -13,12 +13,12 @@ use holdfast_io::clock;
 use holdfast_io::tasks::Task;
 use holdfast_io::vrf::{HostVrf, VrfHost};
 
-use crate::members::Members;
-use crate::members::reports::state_of;
-use crate::members::topics::Topic;
 use crate::table::RuntimeHandles;
 use crate::vrfs::forwarding::Observations;
 use crate::vrfs::reports::{self, Inbox, REPORT_INTERVAL, VrfReport};
+use holdfast_members::Members;
+use holdfast_members::reports::state_of;
+use holdfast_members::topics::Topic;
 
 /// The longest time until a change of the configuration, a BGP session or another member is noticed.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -12,9 +12,9 @@ use holdfast_api::{AggregateStatus, AggregateUse};
 use holdfast_config::AggregateConfig;
 use holdfast_dataplane::rate::{AGGREGATES_MAX, AggregateBytes, Direction, XdpAggregates};
 use holdfast_io::tasks::Task;
-use holdfast_runtime::members::latest_by_member::Retention;
-use holdfast_runtime::members::reports::Report;
-use holdfast_runtime::members::topics::Topic;
+use holdfast_members::latest_by_member::Retention;
+use holdfast_members::reports::Report;
+use holdfast_members::topics::Topic;
 use holdfast_runtime::table::RuntimeHandles;
 use serde::{Deserialize, Serialize};
 

@@ -13,8 +13,8 @@ use std::path::Path;
 use clap::{Args, Subcommand};
 use holdfast_api::{ClusterOperation, Request};
 use holdfast_cluster::NodeId;
-use holdfast_runtime::peers::credentials;
-use holdfast_runtime::peers::revocation::Fingerprint;
+use holdfast_members::peers::credentials;
+use holdfast_members::peers::revocation::Fingerprint;
 
 use super::kubernetes::{self, LostNodesArgs, SecretsArgs};
 use super::output::list::ListFormat;

@@ -11,7 +11,7 @@ use holdfast_daemon::recovery::promotion;
 use holdfast_io::anycast::ParentConnection;
 use holdfast_io::anycast::parent_process::{self, ParentError};
 use holdfast_io::process::host;
-use holdfast_runtime::peers::credentials;
+use holdfast_members::peers::credentials;
 use holdfast_telemetry::logging;
 use nix::sys::resource::{Resource, setrlimit};
 

@@ -12,10 +12,10 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::replica::Lineage;
 use holdfast_config::Config;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::members::config_consistency::ConfigDigests;
-use holdfast_runtime::members::joining::JoinRequest;
-use holdfast_runtime::peers::{
+use holdfast_members::Members;
+use holdfast_members::config_consistency::ConfigDigests;
+use holdfast_members::joining::JoinRequest;
+use holdfast_members::peers::{
     Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig, PeersHandle, StartError, StoredMembership,
 };
 use holdfast_telemetry::metrics::Metrics;

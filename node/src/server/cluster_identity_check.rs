@@ -15,8 +15,8 @@ use holdfast_cluster::NodeId;
 use holdfast_config::Config;
 use holdfast_daemon::recovery::obsolete_data_dir;
 use holdfast_io::atomic_file;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::peers::StoredMembership;
+use holdfast_members::Members;
+use holdfast_members::peers::StoredMembership;
 use tokio::time::{Instant, sleep};
 
 /// The file in the data directory that contains the cluster ID.

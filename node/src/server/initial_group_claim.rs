@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster::{ApplyResult, NodeId};
 use holdfast_config::Config;
-use holdfast_runtime::members::Members;
+use holdfast_members::Members;
 use holdfast_runtime::table::handle::{TAKE_TIMEOUT, is_taken, take_command};
 use holdfast_runtime::table::{ProposalReplyTarget, TableHandle};
 use tokio::sync::oneshot::{self, error::TryRecvError};

@@ -30,6 +30,8 @@ use holdfast_io::{
     Dataplane, InboundMessage, InterNodeTransport, SocketError, SocketGroup, ThreadProgressRegistry, Tun,
     TunError, clock, inbound, ipsec,
 };
+use holdfast_members::peers;
+use holdfast_members::{Members, PeerRaftTransport};
 use holdfast_monitoring::history::{self, CallHistory};
 use holdfast_monitoring::http::HttpError;
 use holdfast_monitoring::quality::LineQualityHandle;
@@ -38,9 +40,7 @@ use holdfast_runtime::accounting::{CounterCheckpoint, interim_interval_s};
 use holdfast_runtime::keeper::{
     DaemonDescriptors, InheritedResources, KeeperDescriptorSync, StartupKeeperConnection,
 };
-use holdfast_runtime::members::{Members, PeerRaftTransport};
 use holdfast_runtime::messages::ShardSender;
-use holdfast_runtime::peers;
 use holdfast_runtime::radius_sockets::RadiusHandle;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::engine::TableEngine;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use holdfast_api::{
-    self, ApiBackend, ApiError, ClusterOperation, ClusterStatus, ErrorCode, InjectedFault, Listener,
+    ApiBackend, ApiError, ClusterOperation, ClusterStatus, ErrorCode, InjectedFault, Listener,
     OperatorAction, Page, ReloadReport, Reply, SessionInfo, SiteInfo, StatusReport, TableFailure,
     TimelineQuery, TimelineReport, TraceLine, TunnelInfo, TunnelOrSessionId, WhyReport,
 };
@@ -15,8 +15,8 @@ use holdfast_cluster::NodeId;
 use holdfast_config::Config;
 use holdfast_daemon::recovery::promotion::{self, PromotionCandidate};
 use holdfast_io::process::service_manager;
+use holdfast_members::Members;
 use holdfast_monitoring::timeline::Timeline;
-use holdfast_runtime::members::Members;
 use holdfast_runtime::table::TableHandle;
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
@@ -131,7 +131,7 @@ pub(crate) async fn serve_control_socket(
     metrics: Arc<Metrics>,
 ) -> ! {
     let backend = Arc::new(StartupCommandHandler(waits));
-    let ended = api::serve(listener, backend, metrics).await;
+    let ended = holdfast_api::serve(listener, backend, metrics).await;
     tracing::warn!(
         error = ended.err().map(|error| error.to_string()),
         "the control socket is unavailable until the node is ready"

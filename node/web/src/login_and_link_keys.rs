@@ -15,7 +15,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use holdfast_cluster::NodeId;
 use holdfast_config::{AccountConfig, Config, Secret};
 use holdfast_io::tasks::Task;
-use holdfast_runtime::members::topics::{Topic, TopicHandler};
+use holdfast_members::topics::{Topic, TopicHandler};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
 use parking_lot::Mutex;

@@ -22,8 +22,8 @@ use std::time::Duration;
 use holdfast_cluster::replica::Members;
 use holdfast_cluster::{NodeId, Table};
 use holdfast_config::Config;
+use holdfast_members::peers::limits::KEEPALIVE_INTERVAL;
 use holdfast_planted_bugs::{Bug, plant};
-use holdfast_runtime::peers::limits::KEEPALIVE_INTERVAL;
 use holdfast_telemetry::metrics::Metrics;
 
 use crate::sim::configuration;

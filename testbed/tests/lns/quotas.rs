@@ -6,8 +6,8 @@ use holdfast_config::test_config;
 use holdfast_control::engine::{quotas, session_commands};
 use holdfast_lns::rows::quota::QuotaLimits;
 use holdfast_lns::session_change::SessionSettingsChange;
-use holdfast_runtime::members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
-use holdfast_runtime::traffic::TrafficTotals;
+use holdfast_members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
+use holdfast_members::traffic::TrafficTotals;
 
 use crate::seconds;
 use crate::world::{InFlightProposalFate, ProposalDelivery, World};

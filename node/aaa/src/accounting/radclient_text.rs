@@ -47,7 +47,7 @@ fn line(kind: u8, value: &[u8]) -> String {
     match name(kind).zip(readable(kind, value)) {
         Some((name, value)) => format!("{name} = {value}"),
         None => {
-            format!("Attr-{kind} = 0x{}", String::from_iter(value.iter().map(|byte| format!("{byte:02x}"))))
+            format!("Attr-{kind} = 0x{}", hex::encode(value))
         }
     }
 }

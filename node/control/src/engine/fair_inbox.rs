@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
 use holdfast_io::InboundMessage;
-use holdfast_runtime::members::relay_codec;
+use holdfast_members::relay_codec;
 
 use super::ShardContext;
 

@@ -14,10 +14,10 @@ use holdfast_cluster::records::{SessionRow, SessionState};
 use holdfast_cluster::{Epoch, NodeId};
 use holdfast_io::InboundMessage;
 use holdfast_lns::rows::session_kind;
+use holdfast_members::peers::{Frame, RelayedControlMessage};
+use holdfast_members::{ClusterView, relay_codec};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
-use holdfast_runtime::members::{ClusterView, relay_codec};
-use holdfast_runtime::peers::{Frame, RelayedControlMessage};
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_telemetry::metrics::{Counter, Limit};
 

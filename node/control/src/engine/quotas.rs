@@ -8,9 +8,9 @@ use std::time::Duration;
 use holdfast_cluster::limits::{MEMBERS_MAX, QUOTAS_FROM};
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::quota::{self, Usage};
+use holdfast_members::traffic::TrafficTotals;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::messages::SessionCommand;
-use holdfast_runtime::traffic::TrafficTotals;
 
 use super::ControlPlaneState;
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_lns::rows::quota;
+use holdfast_members::peers::Frame;
+use holdfast_members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_runtime::members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
 use holdfast_runtime::messages::SessionCommand;
-use holdfast_runtime::peers::Frame;
 
 use super::ControlPlaneState;
 

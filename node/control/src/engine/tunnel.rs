@@ -28,12 +28,12 @@ use holdfast_lns::tunnel::{
     Command, SessionRequest, Tunnel, UnstoredGapCopies, avoid_lockout, has_pending_change,
 };
 use holdfast_lns::{Now, terminate_cause};
+use holdfast_members::pending_handovers::BusyTunnelGuard;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::members::pending_handovers::BusyTunnelGuard;
 use holdfast_runtime::messages::{
     OutboundCallResult, SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot, session_row,
 };

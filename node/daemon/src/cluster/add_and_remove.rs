@@ -10,9 +10,9 @@ use holdfast_cluster::reachability::Extent;
 use holdfast_cluster::replica::{self, MemberChange, MembersError};
 use holdfast_cluster::{NodeId, Replica};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::members::leader_messages::LeaderCommandOutcome;
-use holdfast_runtime::members::placement::{check_removal, pass_leadership};
+use holdfast_members::Members;
+use holdfast_members::leader_messages::LeaderCommandOutcome;
+use holdfast_members::placement::{check_removal, pass_leadership};
 use holdfast_runtime::table::TableHandle;
 use tokio::time::{Instant, sleep};
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use holdfast_api::ClusterOperation;
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::members::joining::{MembershipSnapshot, NextMembershipChange};
+use holdfast_members::Members;
+use holdfast_members::joining::{MembershipSnapshot, NextMembershipChange};
 use tokio::time::sleep;
 
 use super::leader_commands;

@@ -8,11 +8,11 @@ use holdfast_api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::tasks::Task;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::members::leader_messages::{
+use holdfast_members::Members;
+use holdfast_members::leader_messages::{
     LeaderCommandOutcome, LeaderMessage, LeaderReply, LeaderRequest, QueuedRequest,
 };
-use holdfast_runtime::peers::Frame;
+use holdfast_members::peers::Frame;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_cluster::limits::L2TPV3_FROM;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_runtime::members::{Members, trunk_reports};
+use holdfast_members::{Members, trunk_reports};
 use holdfast_runtime::table::indexes::pseudowires::PseudowireState;
 use holdfast_runtime::table::thread::trunk_moves;
 use holdfast_telemetry::metrics::Counter;

@@ -9,7 +9,7 @@ use holdfast_api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_runtime::members::Members;
+use holdfast_members::Members;
 use tokio::time::Instant;
 
 use super::leader_commands;

@@ -12,10 +12,10 @@ use holdfast_cluster::table::Table;
 use holdfast_cluster::{NodeId, replica};
 use holdfast_config::{Config, MemberConfig};
 use holdfast_control::actors::context::NodeHandles;
+use holdfast_members::Members;
+use holdfast_members::peers::PeerStatus;
+use holdfast_members::peers::revocation::Revocation;
 use holdfast_protocol::Group;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::peers::PeerStatus;
-use holdfast_runtime::peers::revocation::Revocation;
 
 use super::frozen_queries;
 use crate::backend::ProcessState;

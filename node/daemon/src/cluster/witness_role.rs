@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_api::ClusterOperation;
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_runtime::members::Members;
+use holdfast_members::Members;
 use tokio::time::{Instant, sleep};
 
 use super::drain_and_rebalance::move_groups;

@@ -11,11 +11,11 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::session_commands;
 use holdfast_lns::session_change::SessionSettingsChange;
+use holdfast_members::peers::Frame;
+use holdfast_members::relay_codec;
+use holdfast_members::remote_session_commands::RemoteSessionCommand;
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::members::relay_codec;
-use holdfast_runtime::members::remote_session_commands::RemoteSessionCommand;
 use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
-use holdfast_runtime::peers::Frame;
 use tokio::time::{Instant, sleep};
 
 /// How long a disconnect may take, including a failover.

@@ -19,7 +19,7 @@ use holdfast_api::{ApiError, ErrorCode, EventKind, ReloadReport, TimelineEvent};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::admission_limits;
-use holdfast_runtime::members::Members;
+use holdfast_members::Members;
 use holdfast_runtime::table::forwarding::route_sync::PoolNetworks;
 use holdfast_telemetry::metrics::Counter;
 

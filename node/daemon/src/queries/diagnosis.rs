@@ -14,9 +14,9 @@ use holdfast_cluster::records::Reason;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::filter::FilterSet;
 use holdfast_lns::rows;
+use holdfast_members::diagnostic_queries::{DiagnosticQuery, SessionDiagnostics};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::members::diagnostic_queries::{DiagnosticQuery, SessionDiagnostics};
 use holdfast_telemetry::names;
 use ipnet::IpNet;
 use tokio::task::JoinSet;
@@ -212,7 +212,7 @@ mod tests {
     use holdfast_aaa::radius::client::DiscardedReply;
     use holdfast_cluster::records::Why;
     use holdfast_lns::reason;
-    use holdfast_runtime::members::diagnostic_queries::DroppedPacketCount;
+    use holdfast_members::diagnostic_queries::DroppedPacketCount;
     use holdfast_runtime::radius_sockets::RadiusFailure;
 
     use super::*;

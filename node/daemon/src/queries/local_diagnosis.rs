@@ -1,5 +1,5 @@
 //! Collects this node's diagnostic data on sessions, such as drops and the setup phase, for `why` on this
-//! node and on other members (see [`holdfast_runtime::members::diagnostic_queries`]).
+//! node and on other members (see [`holdfast_members::diagnostic_queries`]).
 
 mod drop_sampling;
 
@@ -16,13 +16,13 @@ use holdfast_io::clock;
 use holdfast_io::tasks::Task;
 use holdfast_lns::rows::session_kind::is_connecting;
 use holdfast_lns::session::CallSetupProgress;
-use holdfast_protocol::{SessionId, SessionIds, TunnelId};
-use holdfast_runtime::members::diagnostic_queries::{
+use holdfast_members::diagnostic_queries::{
     DiagnosticQuery, DiagnosticReply, DroppedPacketCount, ReceivedQuery, SessionDiagnostics,
     UnservedSessionReport,
 };
+use holdfast_members::peers::Frame;
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_runtime::messages::{SessionCommand, TunnelCommand};
-use holdfast_runtime::peers::Frame;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};

@@ -8,9 +8,9 @@ use holdfast_api::{ApiBackend, ApiError, ClusterOperation, Condition, ConditionC
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
+use holdfast_members::latest_by_member::{LatestByMember, MemberState, Retention};
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::timeline::ProblemRecorder;
-use holdfast_runtime::members::latest_by_member::{LatestByMember, MemberState, Retention};
 use holdfast_telemetry::names;
 use parking_lot::Mutex;
 use tokio::sync::watch;

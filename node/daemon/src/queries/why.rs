@@ -22,9 +22,9 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::rows::ethernet::display_name;
 use holdfast_lns::rows::session_kind::is_connecting;
+use holdfast_members::diagnostic_queries::DiagnosticQuery;
+use holdfast_members::fitness::MissingCapability;
 use holdfast_monitoring::history::{CallRecord, HistoryReader, MatchingCalls};
-use holdfast_runtime::members::diagnostic_queries::DiagnosticQuery;
-use holdfast_runtime::members::fitness::MissingCapability;
 use holdfast_runtime::table::indexes::directory::{SessionIndexEntry, TunnelIndexEntry};
 use holdfast_telemetry::names;
 

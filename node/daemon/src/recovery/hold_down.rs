@@ -20,7 +20,7 @@ use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_io::tasks::Task;
-use holdfast_runtime::members::topics::{Topic, TopicHandler};
+use holdfast_members::topics::{Topic, TopicHandler};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 

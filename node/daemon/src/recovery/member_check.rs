@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::replica::Lineage;
 use holdfast_config::{Config, MemberAddress};
-use holdfast_runtime::members::config_consistency::ConfigDigests;
-use holdfast_runtime::members::frozen::FreezeReport;
-use holdfast_runtime::peers::{Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig};
+use holdfast_members::config_consistency::ConfigDigests;
+use holdfast_members::frozen::FreezeReport;
+use holdfast_members::peers::{Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig};
 
 /// How long a member may take to accept a connection. A lost SYN is retransmitted after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -15,8 +15,8 @@ use holdfast_cluster::log::LOCK_FILE;
 use holdfast_cluster::replica::Survivor;
 use holdfast_config::Config;
 use holdfast_io::atomic_file;
+use holdfast_members::peers::{Frame, Hello, PeerEventHandler};
 use holdfast_runtime::accounting::obsolete_table;
-use holdfast_runtime::peers::{Frame, Hello, PeerEventHandler};
 
 use super::hold_down;
 

@@ -19,7 +19,7 @@ use holdfast_cluster::replica::{Repair, Survivor};
 use holdfast_cluster::{NodeId, Timers};
 use holdfast_config::Config;
 use holdfast_io::clock;
-use holdfast_runtime::members::Members;
+use holdfast_members::Members;
 use holdfast_runtime::table::TableHandle;
 use nix::sys::prctl;
 use serde::{Deserialize, Serialize};

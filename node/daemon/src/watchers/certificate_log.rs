@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_config::Config;
-use holdfast_runtime::peers::credentials;
+use holdfast_members::peers::credentials;
 
 /// The time between two checks.
 const INTERVAL: Duration = Duration::from_secs(86_400);

@@ -1,13 +1,11 @@
 //! Exchanges status messages while any member is frozen (its session table has failed, and it only forwards),
-//! and decides when a frozen node must exit. [`holdfast_runtime::members::frozen`] has the rules.
+//! and decides when a frozen node must exit. [`holdfast_members::frozen`] has the rules.
 
 use holdfast_api::TableFailure;
 use holdfast_cluster::liveness::Health;
 use holdfast_io::anycast::AnnouncementLevel;
 use holdfast_io::clock;
-use holdfast_runtime::members::frozen::{
-    ExitReason, FREEZE_REPORT_INTERVAL, ForwardingAbility, FreezeReport,
-};
+use holdfast_members::frozen::{ExitReason, FREEZE_REPORT_INTERVAL, ForwardingAbility, FreezeReport};
 
 use super::readiness::{NotAnnouncedReason, ReadinessInputs, ReadinessSources};
 

@@ -15,8 +15,8 @@ use holdfast_config::Config;
 use holdfast_control::engine::AdmissionState;
 use holdfast_io::ThreadProgressRegistry;
 use holdfast_io::anycast::AnnouncementLevel;
+use holdfast_members::fitness::MissingCapability;
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_runtime::members::fitness::MissingCapability;
 use holdfast_runtime::table::RuntimeHandles;
 use tokio::time::MissedTickBehavior;
 
@@ -136,9 +136,8 @@ fn gather_inputs(common: &RuntimeHandles, gate: &AdmissionState, routing: &Routi
     let config = common.config.load();
     let node = config.node.id;
     let members = common.members.as_ref();
-    let check = |what: &dyn Fn(&holdfast_runtime::members::Members) -> bool| {
-        members.is_some_and(|members| what(members))
-    };
+    let check =
+        |what: &dyn Fn(&holdfast_members::Members) -> bool| members.is_some_and(|members| what(members));
     ReadinessInputs {
         ends: gate.closing.load(Relaxed) || common.table.published().stopped(),
         frozen: common.table.published().frozen().cloned(),

@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::members::leader_messages::LeaderMessage;
-use holdfast_runtime::peers::Frame;
+use holdfast_members::Members;
+use holdfast_members::leader_messages::LeaderMessage;
+use holdfast_members::peers::Frame;
 use holdfast_runtime::table::RuntimeHandles;
 use tokio::time::{MissedTickBehavior, interval};
 

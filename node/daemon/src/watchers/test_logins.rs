@@ -8,10 +8,10 @@ use holdfast_aaa::unverified::{OUTAGE_AFTER, RadiusAvailability};
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::members::latest_by_member::Retention;
-use holdfast_runtime::members::reports::Report;
-use holdfast_runtime::members::topics::Topic;
+use holdfast_members::Members;
+use holdfast_members::latest_by_member::Retention;
+use holdfast_members::reports::Report;
+use holdfast_members::topics::Topic;
 use serde::{Deserialize, Serialize};
 
 const INTERVAL: Duration = Duration::from_millis(250);

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::SESSIONS_MAX;
+use holdfast_members::topics::TopicHandler;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
-use holdfast_runtime::members::topics::TopicHandler;
 use parking_lot::Mutex;
 
 /// A message with this many lines fits into one frame.

@@ -6,8 +6,8 @@ use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_api::support::{AccessLineIds, SearchableCallFields, disconnect_reasons};
 use holdfast_cluster::records::{Reason, SessionRow, Unverified, Why};
 use holdfast_lns::rows::session_kind::SessionKind;
+use holdfast_members::traffic::TrafficTotals;
 use holdfast_runtime::table::forwarding::{address, route_sync};
-use holdfast_runtime::traffic::TrafficTotals;
 use ipnet::{IpNet, Ipv6Net};
 
 /// The stored form of a call. Text fields hold the unescaped bytes that the peer sent.

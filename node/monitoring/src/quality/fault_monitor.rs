@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_dataplane::DropReason;
+use holdfast_members::Members;
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::members::Members;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
 use super::LineQualityHandle;

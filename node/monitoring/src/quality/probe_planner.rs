@@ -9,8 +9,8 @@ use holdfast_cluster::limits::PASSED_DATAGRAMS_FROM;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::{Initiator, NodeId};
 use holdfast_dataplane::probe::ProbeSettings;
+use holdfast_members::Members;
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::members::Members;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::metrics::Limit;
 

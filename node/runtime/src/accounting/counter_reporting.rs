@@ -2,7 +2,7 @@
 //!
 //! The report comes first, and needs neither the disk nor the table's thread. Totals are shown only once they would
 //! survive this process: after the write, or after the report if the disk fails. A kill loses the packets counted
-//! since then, unless a keeper process holds the counters. [`crate::traffic::counter_files`] defines the files.
+//! since then, unless a keeper process holds the counters. [`holdfast_members::traffic::counter_files`] defines the files.
 
 mod majority_wait;
 mod missing_report_warning;
@@ -30,10 +30,10 @@ use tokio::time::{sleep, timeout};
 
 use self::throughput_average::RateWindow;
 use crate::table::RuntimeHandles;
-use crate::traffic::counter_files::{CounterFileContents, FILE, KEEPER_FILE};
-use crate::traffic::round::{CheckpointRoundState, REPORT_INTERVAL, open_stops};
-use crate::traffic::tally::ProcessIncarnation;
-use crate::traffic::{CounterStore, TotalsBySession, TrafficTotals};
+use holdfast_members::traffic::counter_files::{CounterFileContents, FILE, KEEPER_FILE};
+use holdfast_members::traffic::round::{CheckpointRoundState, REPORT_INTERVAL, open_stops};
+use holdfast_members::traffic::tally::ProcessIncarnation;
+use holdfast_members::traffic::{CounterStore, TotalsBySession, TrafficTotals};
 
 pub(super) const TASK: Task = Task::essential("traffic-counters");
 

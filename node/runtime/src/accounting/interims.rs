@@ -12,7 +12,7 @@ use holdfast_protocol::SessionIds;
 
 use super::{AccountingDeliveryTask, DeliveryJobResult};
 use crate::table::{RuntimeHandles, stop_backdating};
-use crate::traffic::{TrafficTotals, exchange};
+use holdfast_members::traffic::{TrafficTotals, exchange};
 
 /// Maximum Interim-Updates created per iteration.
 const INTERIMS_PER_TURN: usize = 1_024;

@@ -15,8 +15,8 @@ use holdfast_lns::terminate_cause;
 
 use super::{counter_reporting, request_content, undelivered};
 use crate::table::indexes::nas_attributes::NasIndex;
-use crate::traffic::CounterStore;
-use crate::traffic::tally::ProcessIncarnation;
+use holdfast_members::traffic::CounterStore;
+use holdfast_members::traffic::tally::ProcessIncarnation;
 
 /// The sequence number of a Stop that is not in the table.
 const FINAL_STOP: u64 = u64::MAX;

@@ -14,9 +14,9 @@ use holdfast_cluster::table::PendingRecord;
 use holdfast_cluster::{Epoch, Table};
 use holdfast_protocol::{Group, SessionIds};
 
-use crate::peers::Frame;
 use crate::table::published::PublishedTableState;
-use crate::traffic::{TrafficTotals, counter_store};
+use holdfast_members::peers::Frame;
+use holdfast_members::traffic::{TrafficTotals, counter_store};
 
 /// How long to wait for the session table to accept or refuse a command.
 pub const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);

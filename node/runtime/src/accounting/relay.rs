@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use super::{AccountingOutcome, DirectAccountingClient};
-use crate::members::Members;
-use crate::members::topics::{Topic, TopicHandler};
-use crate::peers::Frame;
 use crate::table::delivery_state::SharedDeliveryState;
+use holdfast_members::Members;
+use holdfast_members::peers::Frame;
+use holdfast_members::topics::{Topic, TopicHandler};
 
 /// How long the other member tries its servers. With the default timers, that includes one failover.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(18);

@@ -14,8 +14,8 @@ use holdfast_telemetry::metrics::Counter;
 
 use super::relay::{self, AccountingRelay};
 use super::{AccountingClient, AccountingFuture, AccountingOutcome, DirectAccountingClient};
-use crate::members::fitness::{AccountingRoute, FitnessAssessor};
 use crate::table::RuntimeHandles;
+use holdfast_members::fitness::{AccountingRoute, FitnessAssessor};
 
 /// How often a pending delivery checks whether its route has changed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -26,7 +26,7 @@ use super::descriptors::{
 };
 use super::network_setup::NetworkSetup;
 use super::process;
-use crate::traffic::counter_files::{FILE, KEEPER_FILE};
+use holdfast_members::traffic::counter_files::{FILE, KEEPER_FILE};
 
 /// How often to check that the keeper is alive and holds the current descriptors.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -16,7 +16,7 @@ use holdfast_dataplane::ledger::{self, CacheLine, CounterMemoryLayout, TrafficCo
 use holdfast_io::shared_memory::{self, SharedMapping};
 use holdfast_io::xdp::{XdpAttachment, wait_for_packets};
 
-use crate::traffic::{TrafficTotals, counter_files};
+use holdfast_members::traffic::{TrafficTotals, counter_files};
 
 /// The data directory's lock file, opened but not locked. It identifies the node that the descriptors belong
 /// to.

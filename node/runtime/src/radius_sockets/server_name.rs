@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use holdfast_members::peers::credentials::common_name;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -79,29 +80,5 @@ impl ServerCertVerifier for ServerNameVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.usual.supported_verify_schemes()
-    }
-}
-
-/// Returns the last common name of the certificate's subject, which is the most specific one.
-pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    Some(certificate.subject().iter_common_name().last()?.as_str().ok()?.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
-
-    use super::*;
-
-    #[test]
-    fn common_name_is_not_taken_from_inside_another_attribute() {
-        let mut params = CertificateParams::default();
-        params.distinguished_name = DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, "client");
-        // The DER encoding of a common name.
-        params.distinguished_name.push(DnType::OrganizationName, "\x06\x03\x55\x04\x03\x0c\x06radius");
-        let certificate = params.self_signed(&KeyPair::generate().expect("a key")).expect("signed");
-        assert_eq!(common_name(certificate.der()).as_deref(), Some("client"));
     }
 }

@@ -10,7 +10,7 @@ use holdfast_protocol::TunnelId;
 use parking_lot::Mutex;
 
 use super::indexes::directory::{TunnelIndexEntry, TunnelSessionIndex};
-use crate::members::topics::{Topic, TopicHandler};
+use holdfast_members::topics::{Topic, TopicHandler};
 
 /// A tunnel's ID, the two ends of its range, and its creation time.
 const ENTRY_BYTES: usize = 3 * 2 + 8;
@@ -87,8 +87,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::members::topics::TopicListeners;
-    use crate::peers::limits::FRAME_OCTETS_MAX;
+    use holdfast_members::peers::limits::FRAME_OCTETS_MAX;
+    use holdfast_members::topics::TopicListeners;
 
     #[test]
     fn ranges_only_move_forward_within_one_tunnel() {

@@ -33,8 +33,8 @@ use super::ended_calls::{EndedCall, HistoryEvent};
 use super::forwarding::ForwardingUpdater;
 use super::handle::{ProposalReplyTarget, TableQuery, TableReceiver, TableRequest};
 use super::published::PublishedTableState;
-use crate::members::ClusterView;
 use crate::messages::{ShardInput, ShardSender, TunnelCommand, TunnelSnapshot};
+use holdfast_members::ClusterView;
 
 /// The replica of the session table, and everything that is derived from it.
 pub struct TableEngine {

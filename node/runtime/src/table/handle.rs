@@ -17,8 +17,8 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::published::PublishedTableState;
-use crate::members::PeerNotification;
 use crate::table::forwarding::route_sync::PoolNetworks;
+use holdfast_members::PeerNotification;
 
 /// How many requests may wait for the table thread. If the queue is full, a proposal is dropped and its proposer
 /// repeats it.

@@ -10,7 +10,7 @@ use holdfast_cluster::NodeId;
 use holdfast_protocol::TunnelId;
 use parking_lot::Mutex;
 
-use crate::members::topics::{Topic, TopicHandler};
+use holdfast_members::topics::{Topic, TopicHandler};
 
 /// No network still delivers an SCCRQ of an established tunnel that is this old, in milliseconds.
 const DUPLICATE_AGE_MAX_MS: u64 = 15_000;
@@ -72,7 +72,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::members::topics::TopicListeners;
+    use holdfast_members::topics::TopicListeners;
 
     #[test]
     fn member_that_connects_later_learns_of_the_first_copy_while_the_tunnel_is_new() {

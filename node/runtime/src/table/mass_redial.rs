@@ -8,7 +8,7 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Health;
 use parking_lot::Mutex;
 
-use crate::members::topics::{Topic, TopicHandler};
+use holdfast_members::topics::{Topic, TopicHandler};
 
 /// How often shards and members report. The other times are counted in these ticks.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -212,7 +212,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::members::topics::TopicListeners;
+    use holdfast_members::topics::TopicListeners;
 
     #[test]
     fn idle_node_stands_in_for_one_overloaded_member_unless_it_has_stalled_too() {

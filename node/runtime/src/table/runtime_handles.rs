@@ -11,7 +11,7 @@ use holdfast_telemetry::metrics::Metrics;
 
 use super::TableHandle;
 use super::indexes::directory::TunnelSessionIndex;
-use crate::members::Members;
+use holdfast_members::Members;
 
 /// Handles to the node's shared components. Clones are cheap.
 #[derive(Clone, Debug)]

@@ -15,7 +15,7 @@ use holdfast_lns::Now;
 use holdfast_lns::ride_through::liveness_audit::has_outlived;
 use parking_lot::Mutex;
 
-use crate::members::topics::{Topic, TopicHandler};
+use holdfast_members::topics::{Topic, TopicHandler};
 
 /// An entry is kept for at least this long, which covers the Stops of a mass disconnect.
 const RETENTION: Duration = Duration::from_secs(300);
@@ -115,7 +115,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::members::topics::TopicListeners;
+    use holdfast_members::topics::TopicListeners;
 
     /// The node booted 1,000 seconds before the table began.
     const NOW: Now = Now { monotonic: Duration::from_secs(1_500), table_ms: 200_000, elapsed_ms: 500_000 };

@@ -22,9 +22,9 @@ use holdfast_telemetry::metrics::Counter;
 
 use super::engine::{EngineStepResult, TableEngine};
 use super::handle::{ProposalReplyTarget, TableReceiver, TableRequest};
-use crate::members::PeerNotification;
 use entry_capacity::{ApplyRoundStats, ChangesPerEntryLimit};
 use failure_detector::{FailureDetector, LocalStatus};
+use holdfast_members::PeerNotification;
 
 /// The thread is considered hung if it reports no progress for this long. A sync of a slow disk takes less.
 pub const HANG_TIMEOUT: Duration = Duration::from_secs(1);

@@ -12,8 +12,8 @@ use holdfast_io::clock;
 use parking_lot::Mutex;
 use prost::Message;
 
-use crate::members::latest_by_member::{LatestByMember, MemberState, Retention};
-use crate::members::topics::{Topic, TopicHandler};
+use holdfast_members::latest_by_member::{LatestByMember, MemberState, Retention};
+use holdfast_members::topics::{Topic, TopicHandler};
 
 /// A member repeats its reports this often, and sends a change at once.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1);

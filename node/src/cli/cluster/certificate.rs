@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use holdfast_cluster::NodeId;
-use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
-use holdfast_runtime::peers::credentials;
+use holdfast_members::peers::certificate_authority::{CertificateAuthority, Validity};
+use holdfast_members::peers::credentials;
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
 

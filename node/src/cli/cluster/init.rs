@@ -12,7 +12,7 @@ use std::str::FromStr;
 use clap::Args;
 use holdfast_cluster::NodeId;
 use holdfast_config::{MemberAddress, PAIR_LIMITS, STANDARD_PEER_PORT, is_cluster_id};
-use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
+use holdfast_members::peers::certificate_authority::{CertificateAuthority, Validity};
 use rand::RngExt;
 use time::OffsetDateTime;
 

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use holdfast_cluster::NodeId;
 use holdfast_config::is_cluster_id;
-use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
+use holdfast_members::peers::certificate_authority::{CertificateAuthority, Validity};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use zeroize::Zeroizing;

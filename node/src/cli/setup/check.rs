@@ -12,7 +12,7 @@ use holdfast_config::{
     Config, LoadError, Location, PoolConfig, ValidationError, environment, is_host, stray_variables,
 };
 use holdfast_daemon::cluster::finalization::is_upgrade_pending;
-use holdfast_runtime::peers::credentials;
+use holdfast_members::peers::credentials;
 use holdfast_runtime::radius_sockets::tls;
 use nix::unistd::{getegid, geteuid};
 use serde_json::json;

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use holdfast_config::Config;
-use holdfast_runtime::peers::certificate_authority::CertificateAuthority;
+use holdfast_members::peers::certificate_authority::CertificateAuthority;
 use holdfast_web::credentials;
 use ipnet::IpNet;
 

@@ -7,16 +7,10 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 
 /// The short targets that the manual shows, and the modules that each selects.
 const GROUPS: [(&str, &[&str]); 2] = [
-    ("holdfast::peers", &["holdfast_runtime::peers"]),
+    ("holdfast::peers", &["holdfast_members::peers"]),
     (
         "holdfast::actors",
-        &[
-            "holdfast_control",
-            "holdfast_runtime::accounting",
-            "holdfast_runtime::members",
-            "holdfast_runtime::table",
-            "holdfast::table",
-        ],
+        &["holdfast_control", "holdfast_runtime::accounting", "holdfast_runtime::table", "holdfast::table"],
     ),
 ];
 
@@ -65,7 +59,7 @@ mod tests {
 
     #[test]
     fn the_short_targets_of_the_manual_select_their_modules() {
-        let (thread, dial) = ("holdfast_runtime::table::thread", "holdfast_runtime::peers::dial");
+        let (thread, dial) = ("holdfast_runtime::table::thread", "holdfast_members::peers::dial");
         for path in ["holdfast_control::engine::shard", thread, ONLINE] {
             assert!(logs_debug("info,holdfast::actors=debug", path), "{path}");
         }

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use holdfast_config::Config;
-use holdfast_runtime::peers::credentials;
+use holdfast_members::peers::credentials;
 
 use crate::fixture::{TestCluster, text};
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use holdfast_aaa::accounting::sender::Command;
 use holdfast_aaa::accounting::{Request, RequestKey};
 use holdfast_cluster::commands::Acknowledge;
+use holdfast_members::ClusterView;
 use holdfast_runtime::accounting::outbox::{OutboxDelivery, OutboxPage, PROPOSAL_TIMEOUT, read_stops};
-use holdfast_runtime::members::ClusterView;
 
 use super::process::{Process, ProcessOutput};
 use crate::sim::configuration::user_number;

@@ -8,20 +8,20 @@ use std::time::Duration;
 
 use holdfast_cluster::{NodeId, Timers, liveness, replica};
 use holdfast_control::engine::session_commands;
+use holdfast_members::peers::tags::{MessageKind, classify};
+use holdfast_members::peers::{Frame, RelayedControlMessage, StreamPauseTracker};
+use holdfast_members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
+use holdfast_members::traffic::TrafficTotals;
+use holdfast_members::traffic::exchange::CounterExchange;
+use holdfast_members::{ClusterView, PeerNotification, has_applied, raft_datagrams, relay_codec};
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::v3::Transport;
-use holdfast_runtime::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
-use holdfast_runtime::members::{ClusterView, PeerNotification, has_applied, raft_datagrams, relay_codec};
-use holdfast_runtime::peers::tags::{MessageKind, classify};
-use holdfast_runtime::peers::{Frame, RelayedControlMessage, StreamPauseTracker};
 use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_runtime::table::thread::failure_detector::LocalStatus;
 use holdfast_runtime::table::thread::failure_detector::decisions::{
     DetectorInputs, FailoverCause, MemberSnapshot,
 };
-use holdfast_runtime::traffic::TrafficTotals;
-use holdfast_runtime::traffic::exchange::CounterExchange;
 use holdfast_telemetry::metrics::Counter;
 
 use super::process::{Process, ProcessOutput};

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::table::PendingRecord;
-use holdfast_runtime::peers::limits::READ_TIMEOUT;
-use holdfast_runtime::traffic::counter_files::CounterFileContents;
-use holdfast_runtime::traffic::exchange::{CounterExchangePeer, PendingCounterQuery, QUERY_TIMEOUT};
-use holdfast_runtime::traffic::interim_totals::InterimTotals;
-use holdfast_runtime::traffic::member_report_times::report_timeout;
-use holdfast_runtime::traffic::round::{CheckpointRoundState, REPORT_INTERVAL};
-use holdfast_runtime::traffic::tally::{ProcessIncarnation, total};
+use holdfast_members::peers::limits::READ_TIMEOUT;
+use holdfast_members::traffic::counter_files::CounterFileContents;
+use holdfast_members::traffic::exchange::{CounterExchangePeer, PendingCounterQuery, QUERY_TIMEOUT};
+use holdfast_members::traffic::interim_totals::InterimTotals;
+use holdfast_members::traffic::member_report_times::report_timeout;
+use holdfast_members::traffic::round::{CheckpointRoundState, REPORT_INTERVAL};
+use holdfast_members::traffic::tally::{ProcessIncarnation, total};
 
 use super::process::Process;
 use super::wire::NodeMessage;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_control::engine::quotas;
-use holdfast_runtime::traffic::counter_files::CounterFileContents;
-use holdfast_runtime::traffic::exchange::CounterExchange;
-use holdfast_runtime::traffic::round::{REPORT_INTERVAL, open_stops};
-use holdfast_runtime::traffic::tally::ProcessIncarnation;
-use holdfast_runtime::traffic::{TotalsBySession, TrafficTotals, counter_store};
+use holdfast_members::traffic::counter_files::CounterFileContents;
+use holdfast_members::traffic::exchange::CounterExchange;
+use holdfast_members::traffic::round::{REPORT_INTERVAL, open_stops};
+use holdfast_members::traffic::tally::ProcessIncarnation;
+use holdfast_members::traffic::{TotalsBySession, TrafficTotals, counter_store};
 
 use super::process::Process;
 use super::wire::NodeMessage;

@@ -9,7 +9,7 @@ use holdfast_cluster::log::SimulatedDisk;
 use holdfast_config::Config;
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_io::BacklogFilter;
-use holdfast_runtime::peers::StreamPauseTracker;
+use holdfast_members::peers::StreamPauseTracker;
 use holdfast_telemetry::metrics::Metrics;
 
 use super::counters::SimulatedCounterFiles;

@@ -5,9 +5,7 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::{Move, Raise};
 use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_cluster::replica::MemberChange;
-use holdfast_runtime::members::placement::{
-    GroupsByNewOwner, check_removal, fittest, plan_moves, serving_voters,
-};
+use holdfast_members::placement::{GroupsByNewOwner, check_removal, fittest, plan_moves, serving_voters};
 
 use super::process::Process;
 use super::table::TableThreadInput;

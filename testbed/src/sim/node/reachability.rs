@@ -11,7 +11,7 @@ use holdfast_daemon::watchers::announcement_damping::AnnouncementDamper;
 use holdfast_daemon::watchers::reachability::{LacSampler, check_core};
 use holdfast_daemon::watchers::readiness::ReadinessInputs;
 use holdfast_io::anycast::AnnouncementLevel;
-use holdfast_runtime::members::placement::{best_reachability, others_reach_core};
+use holdfast_members::placement::{best_reachability, others_reach_core};
 
 use super::process::Process;
 

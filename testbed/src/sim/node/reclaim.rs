@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_runtime::members::failback_timing::{NodeState, RebalanceScope, TunnelGroupReclaimer};
-use holdfast_runtime::members::placement::{GroupsByNewOwner, plan_moves, serving_voters};
+use holdfast_members::failback_timing::{NodeState, RebalanceScope, TunnelGroupReclaimer};
+use holdfast_members::placement::{GroupsByNewOwner, plan_moves, serving_voters};
 
 use super::process::{Process, ProcessOutput};
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 use holdfast_cluster::log::SimulatedDisk;
 use holdfast_cluster::replica::{MemberChange, Output, ReplicaError, Transport};
 use holdfast_cluster::{Effect, NodeId};
+use holdfast_members::placement::pass_leadership;
+use holdfast_members::raft_datagrams;
 use holdfast_protocol::Group;
-use holdfast_runtime::members::placement::pass_leadership;
-use holdfast_runtime::members::raft_datagrams;
 use holdfast_runtime::table::engine::EngineStepResult;
 use holdfast_runtime::table::handle::{ProposalReplyTarget, TableRequest};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
 use holdfast_dataplane::ethernet::Vlan;
-use holdfast_runtime::members::ClusterView;
+use holdfast_members::ClusterView;
 use holdfast_runtime::table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFaults};
 use holdfast_runtime::table::thread::trunk_moves;
 use holdfast_telemetry::metrics::Counter;

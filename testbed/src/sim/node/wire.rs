@@ -1,6 +1,6 @@
 //! Messages between simulated nodes.
 
-use holdfast_runtime::peers::{RelayedControlMessage, TcpForwardedPacket};
+use holdfast_members::peers::{RelayedControlMessage, TcpForwardedPacket};
 
 #[derive(Clone, Debug)]
 pub enum NodeMessage {

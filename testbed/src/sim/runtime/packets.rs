@@ -12,10 +12,10 @@ use holdfast_dataplane::uplink::{self, ShardSettings, UplinkAction};
 use holdfast_dataplane::{DropReason, Encapsulation, ForwardingTable, TableUpdate, lcp_echo};
 use holdfast_io::InboundMessage;
 use holdfast_io::inbound::is_terminate_request;
+use holdfast_members::peers::{Frame, TcpForwardedPacket};
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp_client::{PACKETS_PER_PING, packet};
-use holdfast_runtime::peers::{Frame, TcpForwardedPacket};
 use holdfast_runtime::table::forwarding::packet_path::DataplaneControl;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 

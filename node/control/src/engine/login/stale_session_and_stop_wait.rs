@@ -20,9 +20,9 @@ use holdfast_lns::admission::redial_throttle::ActiveCallGuard;
 use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::rows::session_kind::{PppRole, SessionKind};
 use holdfast_lns::session::LIVENESS_TIMEOUT;
+use holdfast_members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 use holdfast_telemetry::metrics::Counter;
 
 use crate::engine::{ControlPlaneState, session_commands};

@@ -10,9 +10,9 @@ use holdfast_cluster::liveness::Health;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::tasks::Task;
 use holdfast_io::{ThreadProgressRegistry, clock};
+use holdfast_members::Members;
+use holdfast_members::failback_timing::{NodeState, RebalanceScope, TunnelGroupReclaimer};
 use holdfast_protocol::Group;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::members::failback_timing::{NodeState, RebalanceScope, TunnelGroupReclaimer};
 
 use crate::cluster::drain_and_rebalance::{move_first_share, move_groups};
 

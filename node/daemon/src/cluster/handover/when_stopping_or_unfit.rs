@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::handover_timing::{FINISH_TIMEOUT, TRANSFER_TIMEOUT};
-use holdfast_runtime::members::Members;
+use holdfast_members::Members;
 use tokio::time::{Instant, sleep};
 
 use super::{POLL_INTERVAL, RETRY_INTERVAL, hand_over, successors};

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::members::failback_timing::{RebalanceScope, TunnelGroupReclaimer};
+use holdfast_members::Members;
+use holdfast_members::failback_timing::{RebalanceScope, TunnelGroupReclaimer};
 use tokio::time::sleep;
 
 use crate::cluster::handover::failback_driver::{move_share, next_request};

@@ -5,7 +5,7 @@ use holdfast_api::NodeStatus;
 use holdfast_cluster::Timers;
 use holdfast_cluster::limits::TIMERS_FROM;
 use holdfast_cluster::liveness::Health;
-use holdfast_runtime::members::ClusterTiming;
+use holdfast_members::ClusterTiming;
 
 /// The value of `health` in JSON.
 pub(super) const fn name(health: Health) -> &'static str {

@@ -6,8 +6,8 @@ use holdfast_api::{Condition, ConditionCode as Code, NodeStatus};
 use holdfast_cluster::{NodeId, replica};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_runtime::members::Members;
-use holdfast_runtime::peers::credentials;
+use holdfast_members::Members;
+use holdfast_members::peers::credentials;
 
 use super::{ALIVE, health_warnings, unconfigured};
 use crate::backend::ProcessState;

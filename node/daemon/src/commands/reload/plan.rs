@@ -7,7 +7,7 @@ use holdfast_api::{ApiError, ErrorCode, MemberReload, ReloadReport, ReloadResult
 use holdfast_config::{Config, ReloadDiff};
 use holdfast_io::anycast::bird_config;
 use holdfast_io::{tasks, xdp};
-use holdfast_runtime::peers::credentials;
+use holdfast_members::peers::credentials;
 use holdfast_runtime::radius_sockets::tls;
 
 use super::{Fingerprint, conflicts, session_effects, tunnel_effects};

@@ -10,8 +10,8 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::session_commands;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{quota, service_sources};
+use holdfast_members::remote_session_commands::RemoteSessionCommand;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::members::remote_session_commands::RemoteSessionCommand;
 use tokio::time::{Instant, sleep};
 
 /// One request works for this long, which is well within a client's timeout.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::probe::ProbeStreak;
+use holdfast_members::diagnostic_queries::{DiagnosticQuery, ProbeStreakReport, SessionDiagnostics};
 use holdfast_monitoring::quality::verdict::sample::LINES_MAX;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::members::diagnostic_queries::{DiagnosticQuery, ProbeStreakReport, SessionDiagnostics};
 
 use crate::queries::diagnosis::query_all_nodes;
 use crate::queries::local_diagnosis::{pack_session_ids, unpack_ids};

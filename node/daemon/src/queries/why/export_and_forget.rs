@@ -7,7 +7,7 @@ use holdfast_api::{ApiError, ErrorCode, Reply, WhyReport};
 use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_runtime::members::call_history_messages;
+use holdfast_members::call_history_messages;
 use holdfast_runtime::table::ended_calls::HistoryEvent;
 use holdfast_telemetry::names;
 use tokio::sync::oneshot;

@@ -8,8 +8,8 @@ use holdfast_telemetry::metrics::Counter;
 use tokio::time::sleep;
 
 use super::CounterCheckpoint;
-use crate::traffic::TrafficTotals;
-use crate::traffic::interim_totals::InterimTotals;
+use holdfast_members::traffic::TrafficTotals;
+use holdfast_members::traffic::interim_totals::InterimTotals;
 
 /// How long Stop records wait for a majority of the members to send their counters. After that, a node that
 /// is in sync with the leader sends the Stops anyway.

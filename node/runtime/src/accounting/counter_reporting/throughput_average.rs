@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_io::clock;
 
 use super::{CounterCheckpoint, TotalsSnapshot};
-use crate::traffic::TotalsBySession;
+use holdfast_members::traffic::TotalsBySession;
 
 /// The target and the minimum period over which a traffic rate is averaged.
 const RATE_PERIOD: Duration = Duration::from_secs(10);

@@ -9,9 +9,9 @@ use holdfast_cluster::NodeId;
 use holdfast_io::inter_node::{Destination, InterNodeTransport, SenderThreadId, wire};
 use holdfast_protocol::TunnelId;
 
-use crate::members::Members;
-use crate::peers::{Frame, TcpForwardedPacket};
 use crate::table::TableHandle;
+use holdfast_members::Members;
+use holdfast_members::peers::{Frame, TcpForwardedPacket};
 
 /// Implements [`InterNodeTransport`] with the published group owners and the peer transport.
 #[derive(Debug)]

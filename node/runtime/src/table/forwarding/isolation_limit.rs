@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_telemetry::metrics::{Limit, Metrics};
 
-use crate::members::Members;
+use holdfast_members::Members;
 
 /// How long after it was last in sync with the leader a node still reports addresses as unassigned. This is a
 /// few heartbeat intervals.

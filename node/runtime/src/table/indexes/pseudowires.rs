@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-pub use crate::members::trunk_reports::TrunkFaults;
 use arc_swap::ArcSwapOption;
 use holdfast_cluster::records::{EthernetRow, Reason, SessionRow};
 use holdfast_dataplane::ethernet::{MacTable, TrunkAttachment};
+pub use holdfast_members::trunk_reports::TrunkFaults;
 use holdfast_protocol::{SessionIds, TunnelId};
 use parking_lot::Mutex;
 

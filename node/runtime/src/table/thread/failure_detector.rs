@@ -19,9 +19,9 @@ use holdfast_protocol::Group;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 
 use self::decisions::{Decisions, DetectorCore, DetectorInputs, FailoverCause, MemberSnapshot};
-use crate::members::{Failover, Members, PeerNotification};
-use crate::peers::StoredMembership;
 use crate::table::forwarding::isolation_limit::IsolationMonitor;
+use holdfast_members::peers::StoredMembership;
+use holdfast_members::{Failover, Members, PeerNotification};
 
 /// The state of this process that it reports to the other members.
 #[derive(Clone, Copy, Debug)]
@@ -98,7 +98,7 @@ impl FailureDetector {
     }
 
     /// Returns this node's view of the members.
-    pub fn view(&self) -> &dyn crate::members::ClusterView {
+    pub fn view(&self) -> &dyn holdfast_members::ClusterView {
         &*self.members
     }
 

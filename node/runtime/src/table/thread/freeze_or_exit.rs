@@ -12,8 +12,8 @@ use holdfast_cluster::{ReplicaError, panics};
 use holdfast_io::clock;
 
 use super::{MESSAGES_PER_ROUND, TableThread};
-use crate::members::{Members, PeerNotification};
 use crate::table::handle::TableRequest;
+use holdfast_members::{Members, PeerNotification};
 
 /// Time between two rounds of a frozen thread.
 const FROZEN_POLL_INTERVAL: Duration = Duration::from_millis(20);

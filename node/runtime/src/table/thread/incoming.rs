@@ -12,20 +12,20 @@ use holdfast_telemetry::metrics::{Counter, Metrics};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::members::config_consistency::ConfigDigests;
-use crate::members::joining::JoinRequest;
-use crate::members::leader_messages::LeaderMessage;
-use crate::members::raft_datagrams::{self, RaftDatagramFilter};
-use crate::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
-use crate::members::topics::Topic;
-use crate::members::{
+use crate::table::TableHandle;
+use crate::table::ended_calls::HistoryEvent;
+use holdfast_members::config_consistency::ConfigDigests;
+use holdfast_members::joining::JoinRequest;
+use holdfast_members::leader_messages::LeaderMessage;
+use holdfast_members::peers::tags::{MessageKind, classify};
+use holdfast_members::peers::{Frame, Hello, PeerEventHandler, TcpForwardedPacket};
+use holdfast_members::raft_datagrams::{self, RaftDatagramFilter};
+use holdfast_members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
+use holdfast_members::topics::Topic;
+use holdfast_members::{
     PeerNotification, SharedPeerState, call_history_messages, host_addresses, pending_handovers, relay_codec,
     trace_messages,
 };
-use crate::peers::tags::{MessageKind, classify};
-use crate::peers::{Frame, Hello, PeerEventHandler, TcpForwardedPacket};
-use crate::table::TableHandle;
-use crate::table::ended_calls::HistoryEvent;
 
 /// Dispatches the messages of other members. It runs on the peers thread, and must not block.
 #[derive(Debug)]
@@ -225,8 +225,8 @@ impl PeerEventHandler for PeerDispatcher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::config_consistency::ConfigConsistencyChecker;
     use crate::table::handle;
+    use holdfast_members::config_consistency::ConfigConsistencyChecker;
 
     fn dispatcher() -> (PeerDispatcher, mpsc::Receiver<InboundMessage>) {
         let metrics = Arc::new(Metrics::default());
@@ -244,7 +244,7 @@ mod tests {
             incoming.on_member_message(NodeId::new(2), message);
             incoming.metrics.get(Counter::MemberMessagesIgnored)
         };
-        let mut valid = crate::members::recorded_messages::messages();
+        let mut valid = holdfast_members::recorded_messages::messages();
         valid.retain(|message| !matches!(classify(message), Some(MessageKind::Topic(_))));
         valid.push(Topic::Frozen.encode(b"{}"));
         valid.iter().for_each(|message| assert_eq!(total_after(message), 0, "{message:?}"));

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use holdfast_config::{Config, MemberConfig};
-use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
+use holdfast_members::peers::certificate_authority::{CertificateAuthority, Validity};
 use time::OffsetDateTime;
 
 use super::Files;

@@ -13,7 +13,7 @@ use holdfast_protocol::Group;
 
 use super::LocalStatus;
 use super::rules::{self, WitnessAsLeaderTicks, to_liveness_members};
-use crate::members::{ClusterTiming, PeerNotification, placement};
+use holdfast_members::{ClusterTiming, PeerNotification, placement};
 
 /// What the rest of the node tells the detector at each tick.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub struct Decisions {
     pub next_leader: Option<NodeId>,
 }
 
-/// The members as the detector sees them. [`crate::members::Members`] describes the fields.
+/// The members as the detector sees them. [`holdfast_members::Members`] describes the fields.
 #[derive(Debug, Default)]
 pub struct MemberSnapshot {
     pub lease_until: Duration,
