@@ -11,12 +11,10 @@
 #![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
 pub(crate) mod accept;
-mod call_scheduler;
 mod called_number_match;
 mod context;
 mod dialler;
 mod early_control;
-mod fair_inbox;
 mod ipsec_admission;
 mod l2tpv3_settings;
 mod late_requests;
@@ -29,13 +27,9 @@ pub mod panic_recovery;
 pub mod pseudowires;
 pub mod quotas;
 mod reloads;
-mod restore_pacing;
 mod ride_through;
 mod session;
 pub mod session_commands;
-mod setup_pacing;
-mod setup_packets_after_stall;
-mod setup_window;
 mod shard;
 pub mod sites;
 mod state;
@@ -45,9 +39,9 @@ mod tunnel;
 pub use context::ShardContext;
 pub(crate) use context::TimerKey;
 pub use dialler::handle_lookup;
-pub use fair_inbox::FairInbox;
 pub use login::authentication::token as radius_token;
 pub use output::{ActorMessage, Output};
+pub use overload::fair_inbox::FairInbox;
 pub use session::{SessionEngine, SessionInput};
 pub use shard::{RestoreReason, ShardEngine, restore_tunnels};
 pub use state::{AdmissionState, Clock, ControlPlaneState, EngineHandles, admission_limits};

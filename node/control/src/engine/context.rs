@@ -15,10 +15,10 @@ use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
 use super::late_requests::RecentlyOpened;
 use super::login::failed_logins::AcceptedLogins;
+use super::overload::restore_pacing::RestoreQueue;
+use super::overload::setup_pacing::SetupPacer;
 use super::pseudowires::PseudowireDialState;
-use super::restore_pacing::RestoreQueue;
 use super::ride_through::QuorumLossState;
-use super::setup_pacing::SetupPacer;
 use super::sites::SiteDialState;
 use super::{
     ActorMessage, ControlPlaneState, Output, SessionInput, ShardEngine, TunnelInput, owner_relay, session,

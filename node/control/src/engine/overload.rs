@@ -1,5 +1,12 @@
 //! Connects a shard's tunnels to its window of call setups, and reports their backlog. See `docs/design/overload.md`.
 
+pub(super) mod call_scheduler;
+pub(super) mod fair_inbox;
+pub(super) mod restore_pacing;
+pub(super) mod setup_pacing;
+pub(super) mod setup_packets_after_stall;
+pub(super) mod setup_window;
+
 use std::time::Duration;
 
 use holdfast_lns::tunnel::CallAdmission;
@@ -7,8 +14,8 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_runtime::table::mass_redial::{Backlog, REPORT_INTERVAL};
 use holdfast_telemetry::metrics::Counter;
 
-use super::call_scheduler::{CALLS_WAITING_MAX, CallScheduler};
-use super::setup_window::{LoadSample, SLOW_ENTRY};
+use self::call_scheduler::{CALLS_WAITING_MAX, CallScheduler};
+use self::setup_window::{LoadSample, SLOW_ENTRY};
 use super::{ControlPlaneState, ShardContext, TunnelInput, session};
 
 /// The history keeps fewer shed calls than this anyway.

@@ -42,8 +42,8 @@ use self::other_lines::OtherLines;
 use self::switching::SwitchedSession;
 use super::context::StuckSetupCheck;
 use super::login::{authorization, ipv6_prefixes, stale_session_and_stop_wait};
+use super::overload::setup_pacing::SessionStartParams;
 use super::panic_recovery::{PanicHistory, catch_panic};
-use super::setup_pacing::SessionStartParams;
 use super::trace_events::{SessionEvent, TraceBuffer};
 use super::{Output, ShardContext, TimerKey, TunnelInput, sites};
 

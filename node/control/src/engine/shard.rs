@@ -20,7 +20,7 @@ use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
 
 use super::context::StuckSetupCheck;
-use super::setup_packets_after_stall::StalePacketFilter;
+use super::overload::setup_packets_after_stall::StalePacketFilter;
 use super::{
     ActorMessage, ControlPlaneState, Output, SessionInput, ShardContext, TimerKey, TunnelInput, accept,
     early_control, overload, owner_relay, pseudowires, ride_through, session, sites, tunnel,

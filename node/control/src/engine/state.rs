@@ -43,7 +43,8 @@ use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_telemetry::dates::{self, TimeZoneFn, WallTime};
 use holdfast_telemetry::metrics::{Limit, Metrics};
 
-use super::{accept, setup_pacing};
+use super::accept;
+use super::overload::setup_pacing;
 
 /// The time, real or virtual.
 pub trait Clock: Debug + Send + Sync {
@@ -305,7 +306,7 @@ impl ControlPlaneState {
             (Limit::SccrqRate, l2tp.sccrq_rate as usize),
             (Limit::SccrqWaiting, WAITING_MAX),
             (Limit::ControlWaiting, accept::CONTROL_WAITING_MAX),
-            (Limit::CallsWaiting, super::call_scheduler::CALLS_WAITING_MAX),
+            (Limit::CallsWaiting, super::overload::call_scheduler::CALLS_WAITING_MAX),
             (Limit::Tunnels, l2tp.max_tunnels),
             (Limit::Sessions, config.max_sessions()),
             (Limit::UnverifiedSessions, config.login.max_unverified),

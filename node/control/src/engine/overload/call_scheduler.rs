@@ -10,14 +10,14 @@ use holdfast_lns::tunnel::CallBacklog;
 use holdfast_protocol::TunnelId;
 
 /// The calls that may wait on one shard, apart from one in each tunnel.
-pub(super) const CALLS_WAITING_MAX: usize = 32_768;
+pub(in crate::engine) const CALLS_WAITING_MAX: usize = 32_768;
 /// The calls of one turn. They share a change of the table.
 const QUANTUM: usize = 4;
 /// At this interval, one call of a tunnel with few passes even a full window.
 const QUIET_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
-pub(super) struct CallScheduler {
+pub(in crate::engine) struct CallScheduler {
     backlogs: BTreeMap<TunnelId, (IpAddr, CallBacklog)>,
     waiting: usize,
     ready: BTreeMap<IpAddr, ReadyTunnels>,
@@ -36,7 +36,7 @@ struct ReadyTunnels {
 }
 
 impl CallScheduler {
-    pub(super) fn set_backlog(&mut self, tunnel: TunnelId, lac: IpAddr, backlog: CallBacklog) {
+    pub(in crate::engine) fn set_backlog(&mut self, tunnel: TunnelId, lac: IpAddr, backlog: CallBacklog) {
         let before = match backlog.waiting {
             0 => self.backlogs.remove(&tunnel),
             _ => self.backlogs.insert(tunnel, (lac, backlog)),
@@ -50,38 +50,38 @@ impl CallScheduler {
     }
 
     /// Forgets a tunnel's calls and its unused slots.
-    pub(super) fn remove(&mut self, tunnel: TunnelId) {
+    pub(in crate::engine) fn remove(&mut self, tunnel: TunnelId) {
         self.granted.remove(&tunnel);
         if let Some(&(lac, _)) = self.backlogs.get(&tunnel) {
             self.set_backlog(tunnel, lac, CallBacklog::default());
         }
     }
 
-    pub(super) fn is_granted(&self, tunnel: TunnelId) -> bool {
+    pub(in crate::engine) fn is_granted(&self, tunnel: TunnelId) -> bool {
         self.granted.contains_key(&tunnel)
     }
 
-    pub(super) fn waiting(&self) -> usize {
+    pub(in crate::engine) fn waiting(&self) -> usize {
         self.waiting
     }
 
     /// The waiting calls for which the LAC's receive window is the bottleneck.
-    pub(super) fn waiting_for_lacs(&self) -> usize {
+    pub(in crate::engine) fn waiting_for_lacs(&self) -> usize {
         self.backlogs.values().filter(|(_, it)| it.is_limited_by_lac).map(|(_, it)| it.waiting).sum()
     }
 
     /// The tunnels with waiting calls.
-    pub(super) fn tunnels(&self) -> impl Iterator<Item = TunnelId> {
+    pub(in crate::engine) fn tunnels(&self) -> impl Iterator<Item = TunnelId> {
         self.backlogs.keys().copied()
     }
 
     /// Whether the slots did not suffice at the last [`Self::grant`].
-    pub(super) fn is_backlogged(&self) -> bool {
+    pub(in crate::engine) fn is_backlogged(&self) -> bool {
         self.is_backlogged
     }
 
     /// Distributes about `free` slots. Returns how many calls each tunnel may answer.
-    pub(super) fn grant(&mut self, now: Duration, free: usize) -> BTreeMap<TunnelId, usize> {
+    pub(in crate::engine) fn grant(&mut self, now: Duration, free: usize) -> BTreeMap<TunnelId, usize> {
         let (mut grants, mut used) = (BTreeMap::new(), self.granted.values().sum::<usize>());
         while used < free
             && let Some((lac, tunnel)) = self.next_in_turn()

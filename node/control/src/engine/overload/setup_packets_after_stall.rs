@@ -31,7 +31,7 @@ impl StalePacketFilter {
 
     /// Records that the thread starts with `waiting` packets, received since `opened`. PPP setup frames among
     /// them are always stale, because the sessions of a node that has just died restart their negotiation.
-    pub(super) fn note_start(&mut self, now: Duration, opened: Duration, waiting: usize) {
+    pub(in crate::engine) fn note_start(&mut self, now: Duration, opened: Duration, waiting: usize) {
         self.left = waiting;
         self.keeps_sccrqs = now < opened + SETUP_MESSAGE_MAX_AGE;
     }
@@ -41,7 +41,12 @@ impl StalePacketFilter {
     }
 
     /// Whether a packet that was just taken from the inbox must be dropped. `waiting` more are behind it.
-    pub(super) fn is_stale(&mut self, now: Duration, packet: &InboundMessage, waiting: usize) -> bool {
+    pub(in crate::engine) fn is_stale(
+        &mut self,
+        now: Duration,
+        packet: &InboundMessage,
+        waiting: usize,
+    ) -> bool {
         self.note_running(now);
         if self.resumed.take().is_some_and(|resumed| now < resumed + SETUP_MESSAGE_MAX_AGE) {
             (self.left, self.keeps_sccrqs) = (1 + waiting, false);

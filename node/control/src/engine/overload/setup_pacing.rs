@@ -5,7 +5,7 @@
 //!   for seconds. A few start in each 10 ms turn instead.
 //! * **In a mass redial,** PPP negotiations that all run at once become slower than the CPEs' timers, and the
 //!   retransmissions then use up the CPU. Only a limited set of calls (the window) is set up. Further calls
-//!   [wait unanswered](super::overload). A connected call without a slot, as after a failover, waits here.
+//!   [wait unanswered](crate::engine::overload). A connected call without a slot, as after a failover, waits here.
 //! * **Without a lease,** the first frame of a call would be dropped, and repeated only after a second. Calls wait
 //!   for the lease instead.
 
@@ -20,8 +20,8 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::SessionIds;
 use holdfast_protocol::message::Proxy;
 
-use super::ShardEngine;
 use super::setup_window::{INITIAL_WINDOW, LoadSample, SetupWindow};
+use crate::engine::ShardEngine;
 
 /// From this many calls in the window, the limits for tunnels adapt to the speed of the host.
 const ADAPTIVE_THRESHOLD: usize = 64;
@@ -47,23 +47,23 @@ const TUNNEL_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Open sessions that start in one turn of 10 ms. This also spreads their first LCP echoes.
 const OPEN_PER_TURN: usize = 128;
 
-/// The parameters of a session actor's start; see [`super::SessionInput::Restore`].
+/// The parameters of a session actor's start; see [`crate::engine::SessionInput::Restore`].
 #[derive(Debug)]
-pub(super) struct SessionStartParams {
-    pub(super) row: Arc<SessionRow>,
-    pub(super) proxy: Option<Box<Proxy>>,
-    pub(super) is_new: bool,
+pub(in crate::engine) struct SessionStartParams {
+    pub(in crate::engine) row: Arc<SessionRow>,
+    pub(in crate::engine) proxy: Option<Box<Proxy>>,
+    pub(in crate::engine) is_new: bool,
 }
 
 /// One shard's limits on concurrent setups.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ConcurrentSetupLimits {
+pub(in crate::engine) struct ConcurrentSetupLimits {
     /// Calls that negotiate at the same time.
-    pub(super) negotiations: usize,
+    pub(in crate::engine) negotiations: usize,
     /// Tunnels that are opened per commit latency. Their calls reach the window only four commits later.
-    pub(super) new_tunnels: usize,
+    pub(in crate::engine) new_tunnels: usize,
     /// No tunnel is opened while more changes than this wait for the table.
-    pub(super) table_waiting: usize,
+    pub(in crate::engine) table_waiting: usize,
 }
 
 impl ConcurrentSetupLimits {
@@ -86,15 +86,15 @@ impl Default for ConcurrentSetupLimits {
 
 /// A shard's queues of sessions that wait to start, its negotiation window, and its tunnel admission period.
 #[derive(Debug, Default)]
-pub(super) struct SetupPacer {
-    pub(super) limits: ConcurrentSetupLimits,
-    pub(super) lacks_lease: bool,
+pub(in crate::engine) struct SetupPacer {
+    pub(in crate::engine) limits: ConcurrentSetupLimits,
+    pub(in crate::engine) lacks_lease: bool,
     is_backlogged: bool,
     open: BTreeMap<SessionIds, SessionStartParams>,
     calls: BTreeMap<SessionIds, SessionStartParams>,
     /// The arrival order of `calls`. It may include calls that have been removed.
     queue: VecDeque<SessionIds>,
-    pub(super) window: SetupWindow,
+    pub(in crate::engine) window: SetupWindow,
     /// The calls in the window.
     slots: BTreeSet<SessionIds>,
     /// When each call entered the window, the earliest first. Some may have left it.
@@ -112,7 +112,7 @@ pub(super) struct SetupPacer {
 
 impl SetupPacer {
     /// Queues a session, or returns it if its actor must start now.
-    pub(super) fn offer(
+    pub(in crate::engine) fn offer(
         &mut self,
         now: Duration,
         ids: SessionIds,
@@ -144,7 +144,11 @@ impl SetupPacer {
 
     /// Adapts the limits to the host's speed, but only while many calls arrive. Tunnels with few calls are
     /// cheap, so lower limits would only make their LACs give up.
-    pub(super) fn update_limits(&mut self, now: Duration, entry_capacity: usize) -> ConcurrentSetupLimits {
+    pub(in crate::engine) fn update_limits(
+        &mut self,
+        now: Duration,
+        entry_capacity: usize,
+    ) -> ConcurrentSetupLimits {
         if self.slots.len() >= ADAPTIVE_THRESHOLD.min(self.window.size() / 2) {
             self.calls_until = now + BUSY_HOLD_TIME;
         }
@@ -157,7 +161,12 @@ impl SetupPacer {
     }
 
     /// Must be called at every turn. `is_backlogged` tells whether unanswered calls wait for a slot.
-    pub(super) fn update_window(&mut self, now: Duration, sample: LoadSample, is_backlogged: bool) {
+    pub(in crate::engine) fn update_window(
+        &mut self,
+        now: Duration,
+        sample: LoadSample,
+        is_backlogged: bool,
+    ) {
         self.is_backlogged = is_backlogged;
         self.window.update(
             now,
@@ -168,12 +177,12 @@ impl SetupPacer {
     }
 
     /// The slots that are left for new calls.
-    pub(super) fn free_slots(&self) -> usize {
+    pub(in crate::engine) fn free_slots(&self) -> usize {
         self.window.size().saturating_sub(self.slots.len() + self.calls.len())
     }
 
     /// The connected calls that wait for a slot.
-    pub(super) fn queued_calls(&self) -> usize {
+    pub(in crate::engine) fn queued_calls(&self) -> usize {
         self.calls.len()
     }
 
@@ -183,17 +192,17 @@ impl SetupPacer {
     }
 
     /// Returns whether new tunnels must wait because the negotiation window is full.
-    pub(super) fn delays_tunnels(&self, now: Duration) -> bool {
+    pub(in crate::engine) fn delays_tunnels(&self, now: Duration) -> bool {
         (self.is_full() || self.is_backlogged) && now < self.period_ends + TUNNEL_DELAY_MAX
     }
 
     /// Whether [`ConcurrentSetupLimits::new_tunnels`] allows another tunnel.
-    pub(super) fn admits_tunnel(&self, now: Duration) -> bool {
+    pub(in crate::engine) fn admits_tunnel(&self, now: Duration) -> bool {
         self.new_tunnels < self.limits.new_tunnels || now >= self.period_ends
     }
 
     /// Counts a tunnel that was opened.
-    pub(super) fn note_tunnel(&mut self, now: Duration, commit_time: Duration) {
+    pub(in crate::engine) fn note_tunnel(&mut self, now: Duration, commit_time: Duration) {
         if now >= self.period_ends {
             self.new_tunnels = 0;
             let least = if now < self.busy_until { TUNNEL_PERIOD_BUSY } else { ShardEngine::TURN };
@@ -203,27 +212,27 @@ impl SetupPacer {
     }
 
     /// Returns whether this call waits for a slot in the window.
-    pub(super) fn is_queued(&self, ids: SessionIds) -> bool {
+    pub(in crate::engine) fn is_queued(&self, ids: SessionIds) -> bool {
         self.calls.contains_key(&ids)
     }
 
     /// Removes and returns a queued session.
-    pub(super) fn take(&mut self, ids: SessionIds) -> Option<SessionStartParams> {
+    pub(in crate::engine) fn take(&mut self, ids: SessionIds) -> Option<SessionStartParams> {
         self.open.remove(&ids).or_else(|| self.calls.remove(&ids))
     }
 
     /// Frees the window slot of a call that is online or has ended.
-    pub(super) fn finish(&mut self, ids: SessionIds) {
+    pub(in crate::engine) fn finish(&mut self, ids: SessionIds) {
         self.slots.remove(&ids);
     }
 
     /// Whether any session waits.
-    pub(super) fn has_waiting(&self) -> bool {
+    pub(in crate::engine) fn has_waiting(&self) -> bool {
         !self.open.is_empty() || !self.calls.is_empty()
     }
 
     /// Returns the sessions that start in this turn. `commit_time` is the current commit latency.
-    pub(super) fn take_due(
+    pub(in crate::engine) fn take_due(
         &mut self,
         now: Duration,
         commit_time: Duration,
@@ -254,7 +263,7 @@ impl SetupPacer {
     }
 
     /// Gives a call a slot.
-    pub(super) fn enter(&mut self, now: Duration, ids: SessionIds) {
+    pub(in crate::engine) fn enter(&mut self, now: Duration, ids: SessionIds) {
         self.slots.insert(ids);
         self.entered.push_back((now, ids));
     }

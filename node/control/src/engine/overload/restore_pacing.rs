@@ -14,7 +14,7 @@ const SESSIONS_PER_TURN: usize = 512;
 
 /// The tunnels of a shard that are waiting to be restored.
 #[derive(Debug, Default)]
-pub(super) struct RestoreQueue {
+pub(in crate::engine) struct RestoreQueue {
     waiting: BTreeMap<TunnelId, Box<TunnelSnapshot>>,
     sessions_in_turn: usize,
 }
@@ -22,7 +22,11 @@ pub(super) struct RestoreQueue {
 impl RestoreQueue {
     /// Queues a tunnel, or returns it if it must be restored now. A new tunnel has no sessions and never
     /// waits.
-    pub(super) fn offer(&mut self, id: TunnelId, image: Box<TunnelSnapshot>) -> Option<Box<TunnelSnapshot>> {
+    pub(in crate::engine) fn offer(
+        &mut self,
+        id: TunnelId,
+        image: Box<TunnelSnapshot>,
+    ) -> Option<Box<TunnelSnapshot>> {
         if self.sessions_in_turn >= SESSIONS_PER_TURN && !image.sessions.is_empty() {
             return self.waiting.insert(id, image).and(None);
         }
@@ -31,20 +35,20 @@ impl RestoreQueue {
     }
 
     /// Removes and returns a queued tunnel.
-    pub(super) fn take(&mut self, id: TunnelId) -> Option<Box<TunnelSnapshot>> {
+    pub(in crate::engine) fn take(&mut self, id: TunnelId) -> Option<Box<TunnelSnapshot>> {
         self.waiting.remove(&id)
     }
 
-    pub(super) fn is_waiting(&self, id: TunnelId) -> bool {
+    pub(in crate::engine) fn is_waiting(&self, id: TunnelId) -> bool {
         self.waiting.contains_key(&id)
     }
 
-    pub(super) fn has_waiting(&self) -> bool {
+    pub(in crate::engine) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
     /// Begins a turn, and returns the tunnels that are restored in it.
-    pub(super) fn take_due(&mut self) -> Vec<(TunnelId, Box<TunnelSnapshot>)> {
+    pub(in crate::engine) fn take_due(&mut self) -> Vec<(TunnelId, Box<TunnelSnapshot>)> {
         self.sessions_in_turn = 0;
         let mut due = Vec::new();
         while self.sessions_in_turn < SESSIONS_PER_TURN

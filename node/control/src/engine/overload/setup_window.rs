@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 const WINDOW_MIN: usize = 8;
-pub(super) const INITIAL_WINDOW: usize = 512;
+pub(in crate::engine) const INITIAL_WINDOW: usize = 512;
 const WINDOW_MAX: usize = 1_024;
 /// The size at the first sign that the CPU is short.
 const SHORT_OF_CPU_WINDOW: usize = 256;
@@ -15,7 +15,7 @@ const BURST_CALLS: usize = 32;
 /// A LAC retransmits after a second, and a setup needs about four times this delay.
 const DELAY_TARGET: Duration = Duration::from_millis(500);
 /// The table sizes its entries to take much less CPU time, so a slower one waits for a disk or the network.
-pub(super) const SLOW_ENTRY: Duration = Duration::from_millis(100);
+pub(in crate::engine) const SLOW_ENTRY: Duration = Duration::from_millis(100);
 /// A setup needs three commits in a row, so slower ones shrink a large window whatever their cause.
 const COMMIT_MAX: Duration = Duration::from_secs(1);
 const PERIOD: Duration = Duration::from_millis(250);
@@ -26,16 +26,16 @@ const SIGN_HOLD_TIME: Duration = Duration::from_secs(2);
 
 /// What a shard observes at one turn of its timer.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct LoadSample {
+pub(in crate::engine) struct LoadSample {
     /// The time for which the timer was set.
-    pub(super) turn: Duration,
-    pub(super) commit_time: Duration,
+    pub(in crate::engine) turn: Duration,
+    pub(in crate::engine) commit_time: Duration,
     /// How many log entries the changes that wait for the table would fill.
-    pub(super) queued_entries: u32,
+    pub(in crate::engine) queued_entries: u32,
 }
 
 #[derive(Debug)]
-pub(super) struct SetupWindow {
+pub(in crate::engine) struct SetupWindow {
     size: usize,
     inbox: InboxDelay,
     period_start: Option<Duration>,
@@ -72,21 +72,21 @@ impl Default for SetupWindow {
 }
 
 impl SetupWindow {
-    pub(super) fn size(&self) -> usize {
+    pub(in crate::engine) fn size(&self) -> usize {
         self.size
     }
 
-    pub(super) fn is_short_of_cpu(&self, now: Duration) -> bool {
+    pub(in crate::engine) fn is_short_of_cpu(&self, now: Duration) -> bool {
         now < self.short_of_cpu_until
     }
 
     /// Whether a burst of calls has recently met a shortage of CPU, or slow commits.
-    pub(super) fn is_strained(&self, now: Duration) -> bool {
+    pub(in crate::engine) fn is_strained(&self, now: Duration) -> bool {
         now < self.strained_until
     }
 
     /// Records that a packet is handled, with `waiting` more behind it.
-    pub(super) fn note_packet(&mut self, now: Duration, waiting: usize) {
+    pub(in crate::engine) fn note_packet(&mut self, now: Duration, waiting: usize) {
         match (self.inbox.ahead, waiting) {
             (2.., 1..) => self.inbox.ahead -= 1,
             (1, 1..) => {
@@ -96,12 +96,18 @@ impl SetupWindow {
         }
     }
 
-    pub(super) fn inbox_delay(&self, now: Duration) -> Duration {
+    pub(in crate::engine) fn inbox_delay(&self, now: Duration) -> Duration {
         if self.inbox.ahead == 0 { Duration::ZERO } else { self.inbox.last.max(now - self.inbox.marked_at) }
     }
 
     /// Must be called at every turn. `used` calls are being set up, and `has_waiting` tells whether more would be.
-    pub(super) fn update(&mut self, now: Duration, sample: LoadSample, used: usize, has_waiting: bool) {
+    pub(in crate::engine) fn update(
+        &mut self,
+        now: Duration,
+        sample: LoadSample,
+        used: usize,
+        has_waiting: bool,
+    ) {
         self.scheduled += sample.turn;
         self.was_full |= has_waiting;
         let elapsed = now - *self.period_start.get_or_insert(now);

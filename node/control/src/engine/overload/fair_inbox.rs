@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use holdfast_io::InboundMessage;
 use holdfast_members::relay_codec;
 
-use super::ShardContext;
+use crate::engine::ShardContext;
 
 /// A shorter queue takes about 10 ms, and is served in order of arrival. That keeps each tunnel's packets together,
 /// which saves about 4 % of a call's CPU time.
