@@ -24,7 +24,8 @@ impl Config {
             () if is_private(name) || is_private(&self.login.radius_name(name)) => "its realm is in a VRF",
             () if self.selects_vrf(self.aaa.default_policy.as_deref()) => "[aaa] default_policy has a VRF",
             () if self.radius_may_select_vrf(lac, name) => {
-                "RADIUS may select a VRF for it; if it never does, give its [[realm]] allowed_vrfs = [\"default\"]"
+                "RADIUS may select a VRF for it; if it never does, give its realm, or [login] default_realm, a [[realm]] with \
+                 its radius groups and allowed_vrfs = [\"default\"]"
             }
             () => return None,
         })
@@ -40,12 +41,15 @@ impl Config {
     /// How many rejected logins may have a session. CPEs with wrong passwords are always online, so they get at most
     /// half of what an outage needs.
     pub fn max_rejected(&self) -> usize {
-        let with_outages =
-            self.lacs.iter().map(|lac| &lac.unverified).filter(|it| it.outage_policy.is_some());
-        let room = with_outages.map(|it| {
+        let profiles = || self.lacs.iter().map(|lac| &lac.unverified);
+        let holds_rejected = |pool: &&String| {
+            profiles().any(|it| it.reject_policy.is_some() && it.pool.as_ref() == Some(pool))
+        };
+        let room = profiles().filter(|it| it.outage_policy.is_some()).map(|it| {
             let prefixes = it
                 .pool
                 .iter()
+                .filter(holds_rejected)
                 .filter_map(|name| self.default_space().pool(name))
                 .flat_map(|pool| &pool.prefixes);
             let addresses = prefixes.map(|net| 1 << (32 - net.prefix_len())).reduce(usize::saturating_add);

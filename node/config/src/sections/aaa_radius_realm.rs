@@ -185,7 +185,7 @@ section! {
         /// The [VRF](vrfs.md) of this realm's users, unless RADIUS, a `[[user]]` or their own policy names one.
         vrf: Option<String> = value().example("red").optional("none").since(15).public(),
         /// The only VRFs that this realm's users can get. The default VRF is allowed only if the list has `"default"`.
-        /// Without the list, a [reseller's server](radius.md#resellers-servers) can select only `vrf`.
+        /// Without the list, a [reseller's server](radius.md#resellers-servers) can select only `vrf` and the default VRF.
         allowed_vrfs: Option<Vec<String>> = list().example("red, default").optional("all, for your own servers").since(15).public(),
     }
 }

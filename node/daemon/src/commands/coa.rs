@@ -412,12 +412,13 @@ async fn find_sessions(
     let config = shared.config.load_full();
     let search = move || {
         let foreign = config.groups_of_foreign_client(client);
-        let is_clients = |row: &SessionRow| {
-            // A realm's backup group may have accepted the login.
-            let realm = config.realm_of(row.user().unwrap_or_default());
-            let of_realm = realm.into_iter().flat_map(|realm| &realm.radius).map(String::as_str);
-            let mut groups = of_realm.chain(server_group(row));
-            foreign.as_ref().is_none_or(|own| groups.any(|group| own.iter().any(|it| it == group)))
+        let is_clients = |ids: SessionIds, row: &SessionRow| {
+            let Some(own) = &foreign else { return true };
+            // A backup group of the realm or the LAC may have accepted the login.
+            let user = row.user().unwrap_or_default();
+            let asked = directory.read_tunnel(ids.0, |it| config.radius_groups(it.profile_in(&config), user));
+            let mut groups = asked.into_iter().flatten().map(String::as_str).chain(server_group(row));
+            groups.any(|group| own.iter().any(|it| it == group))
         };
         let candidates = spellings.iter().flat_map(|wanted| match (wanted.ids(), wanted.address()) {
             (Some(ids), _) => vec![ids],
@@ -431,7 +432,7 @@ async fn find_sessions(
         let found = candidates.filter_map(|ids| {
             let row = directory.session(ids.0, ids.1)?.row;
             let fits = (end || row.is_open())
-                && is_clients(&row)
+                && is_clients(ids, &row)
                 && spellings.iter().any(|wanted| wanted.fits(ids.0, &row));
             (fits && vrfs.fit(&directory.vrfs().name(ids)) && seen.insert(ids)).then_some((ids, row))
         });

@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::Arc;
 
 use holdfast_aaa::accounting::radclient_text;
-use holdfast_aaa::accounting::{NasAccountingSettings, Request, record, server_group};
-use holdfast_aaa::radius::request::{NasIdentity, RequestContent};
+use holdfast_aaa::accounting::{NasAccountingSettings, Request, record, server_group, stored_nas};
+use holdfast_aaa::radius::request::RequestContent;
 use holdfast_cluster::records::{NasAttributes, Traffic, Vrf};
 use holdfast_cluster::table::PendingRecord;
 use holdfast_config::Config;
@@ -68,7 +68,7 @@ pub(super) fn with_stored(
     let nas = NasAccountingSettings {
         identity: match index.zip(group) {
             Some((index, group)) => index.identity(stored.as_deref(), config, group),
-            None => NasIdentity::of(config),
+            None => stored_nas::identity(&stored_nas::configured(config, source_address)),
         },
         host_name: config.node.host_name.clone(),
         tunnel_links: stored.map_or(config.aaa.tunnel_links, |stored| stored.tunnel_links),

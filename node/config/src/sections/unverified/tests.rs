@@ -98,6 +98,7 @@ fn rejected_logins_leave_half_of_the_room_for_an_outage() {
         (FILE.replace("100.65.0.0/16", "100.65.0.0/20"), 2_048),
         (format!("{FILE}[login]\nmax_unverified = 10000"), 5_000),
         (FILE.replace("100.65.0.0/16", "100.65.0.0/20").replace("outage_policy = \"basic\"", ""), 10_000),
+        (FILE.replace("100.65.0.0/16", "100.65.0.0/20").replace("reject_policy = \"garden\"", ""), 10_000),
     ] {
         assert_eq!(parse(&file).expect("valid").max_rejected(), expected);
     }
