@@ -2,10 +2,12 @@
 
 use std::fmt;
 
-/// The maximum size of one file, in bytes. 100,000 users take 10 MB.
-pub(crate) const FILE_BYTES_MAX: usize = 16 << 20;
+/// The maximum size of all files of one import, in bytes. 100,000 users take 10 MB.
+pub const BYTES_MAX: usize = 32 << 20;
+/// The maximum number of lines in all files. Even a short line takes some hundred bytes of memory.
+const LINES_MAX: usize = 1_000_000;
 /// The maximum number of files in one import, counting included files.
-pub(crate) const FILES_MAX: usize = 64;
+const FILES_MAX: usize = 64;
 
 /// The name and contents of an input file.
 #[derive(Debug)]
@@ -22,8 +24,12 @@ pub(crate) type FileLoader<'a> = dyn FnMut(&str) -> Result<SourceFile, String> +
 /// Why the input cannot be imported.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SourceError {
-    /// A file is larger than [`FILE_BYTES_MAX`].
-    #[error("{0} is larger than {max} MiB, the limit for a configuration file", max = FILE_BYTES_MAX >> 20)]
+    /// With this file, the import exceeds [`BYTES_MAX`] or [`LINES_MAX`].
+    #[error(
+        "with {0}, the files exceed the limit of {max} MiB or {LINES_MAX} lines; check that it is the right file, and \
+         move long lists of users to a RADIUS server",
+        max = BYTES_MAX >> 20
+    )]
     TooLarge(String),
     /// There are more than [`FILES_MAX`] files.
     #[error("{0} and its included files exceed the limit of {FILES_MAX} files; check for an include loop")]
@@ -88,6 +94,8 @@ impl SourceLine {
 pub struct Files<'f, 'a> {
     names: Vec<String>,
     first: Vec<SourceLine>,
+    bytes_read: usize,
+    lines_read: usize,
     find: &'f mut FileLoader<'a>,
 }
 
@@ -103,7 +111,7 @@ impl<'f, 'a> Files<'f, 'a> {
     /// # Errors
     /// The file is too large.
     pub fn new(first: SourceFile, find: &'f mut FileLoader<'a>) -> Result<Self, SourceError> {
-        let mut files = Self { names: Vec::new(), first: Vec::new(), find };
+        let mut files = Self { names: Vec::new(), first: Vec::new(), bytes_read: 0, lines_read: 0, find };
         files.first = files.lines(first)?;
         Ok(files)
     }
@@ -136,14 +144,10 @@ impl<'f, 'a> Files<'f, 'a> {
 
     fn lines(&mut self, found: SourceFile) -> Result<Vec<SourceLine>, SourceError> {
         let SourceFile { name, octets } = found;
-        if octets.len() > FILE_BYTES_MAX {
-            return Err(SourceError::TooLarge(name));
-        }
         if self.names.len() == FILES_MAX {
             return Err(SourceError::TooMany(self.names.swap_remove(0)));
         }
-        let file = self.names.len();
-        self.names.push(name);
+        self.bytes_read += octets.len();
         let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&octets);
         // The other servers read bytes, so their files may mix UTF-8 and Latin-1. `line` decides for each line.
         let octets = match is_malformed {
@@ -152,6 +156,12 @@ impl<'f, 'a> Files<'f, 'a> {
         };
         let line_end = if octets.contains(&b'\n') { b'\n' } else { b'\r' };
         let lines = octets.split(|octet| *octet == line_end).enumerate();
+        self.lines_read += lines.clone().count();
+        if self.bytes_read > BYTES_MAX || self.lines_read > LINES_MAX {
+            return Err(SourceError::TooLarge(name));
+        }
+        let file = self.names.len();
+        self.names.push(name);
         Ok(lines.map(|(index, octets)| line(file, index + 1, octets)).collect())
     }
 }
@@ -191,6 +201,16 @@ mod tests {
         assert_eq!(lines(b"\xff\xfea\0\r\0\n\0\xf6\0"), expected);
         assert_eq!(lines(b"\xfe\xff\0a\0\n\0\xf6"), expected);
         assert_eq!(lines("a\rö".as_bytes()), expected);
+    }
+
+    #[test]
+    fn size_limits_apply_to_all_files_together() {
+        for (octet, half) in [(b'\n', LINES_MAX / 2), (b'x', BYTES_MAX / 2)] {
+            let found = |name: &str| SourceFile { name: name.into(), octets: vec![octet; half + 1] };
+            let mut find = |name: &str| Ok(found(name));
+            let mut files = Files::new(found("first"), &mut find).expect("small enough");
+            assert_eq!(files.more("second").err(), Some(SourceError::TooLarge("second".into())));
+        }
     }
 
     #[test]

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read};
 use std::path::{Component, Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use holdfast_import::notes::NoteSeverity;
-use holdfast_import::source::SourceFile;
+use holdfast_import::source::{BYTES_MAX, SourceFile};
 use holdfast_import::{ImportResult, SourceFormat, import};
 
 use super::init;
@@ -160,7 +160,10 @@ fn canonical_path(file: &Path) -> PathBuf {
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, String> {
-    fs::read(file).map_err(|error| match error.kind() {
+    let mut octets = Vec::new();
+    // One byte beyond the limit is enough for the import to refuse the file.
+    let read = fs::File::open(file).and_then(|it| it.take(BYTES_MAX as u64 + 1).read_to_end(&mut octets));
+    read.map(|_| octets).map_err(|error| match error.kind() {
         ErrorKind::NotFound => format!("{} does not exist", file.display()),
         ErrorKind::IsADirectory => {
             format!("{} is a directory; specify the configuration file in it", file.display())
