@@ -396,7 +396,7 @@ impl Lac {
                 self.established = true;
                 self.events.push(ObservedEvent::TunnelUp { lac: self.number });
             }
-            Event::CallAnswered { local, peer } => {
+            Event::CallAnswered { local, peer } | Event::OutgoingCallConnected { local, peer, .. } => {
                 if let Some(call) = self.line.calls.get_mut(&local) {
                     call.peer = Some(peer);
                     call.client.dial(now);

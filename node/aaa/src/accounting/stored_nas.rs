@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn members_without_a_nas_address_repeat_that_of_the_first_owner() {
-        let cluster = "[cluster]\nid = 'c'\nca = 'ca'\ncertificate = 'c'\nkey = 'k'\n\
+        let cluster = "[cluster]\nid = 'c'\nca = '/ca'\ncertificate = '/c'\nkey = '/k'\n\
                        [[member]]\nid = 1\naddress = '10.0.0.1:1710'\n\
                        [[radius]]\ngroup = 'six'\naddress = '2001:db8::5'\nsecret = 's'\n";
         let (standalone, member) = (config(""), config(cluster));

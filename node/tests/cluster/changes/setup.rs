@@ -54,7 +54,8 @@ fn added_member_derives_its_settings_from_the_shared_file_and_its_certificate() 
     fs::write(&file, fs::read_to_string(&file).unwrap().replace("/etc/holdfast", dir.to_str().unwrap()))
         .unwrap();
     let config = Config::load(&file, credentials::validate).unwrap();
-    assert_eq!(config.warnings(), [""; 0]);
+    let warnings = config.warnings();
+    assert!(matches!(&warnings[..], [only] if only.starts_with("a cluster of 4 members")), "{warnings:?}");
     assert_eq!(config.protect.networks, [], "the RADIUS hosts' other ports stay open");
     let Config { node, anycast, cluster: own, coa, web, ppp, .. } = config;
     assert_eq!(

@@ -80,7 +80,7 @@ impl ScriptedLac {
                         self.place_call(now, session);
                     }
                 }
-                Event::CallAnswered { local, peer } => {
+                Event::CallAnswered { local, peer } | Event::OutgoingCallConnected { local, peer, .. } => {
                     let call = self.call(local);
                     call.peer = Some(peer);
                     call.client.dial(now);
