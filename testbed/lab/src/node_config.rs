@@ -184,6 +184,7 @@ pub fn config(dir: &Path, data_dir: &Path, address: SocketAddr, settings: &Setti
     format!(
         r#"[node]
 name = "testbed"
+host_name = "testbed"
 id = {id}
 data_dir = "{data_dir}"
 listen = ["{address}"]
