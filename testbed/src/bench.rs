@@ -95,8 +95,6 @@ pub struct Options {
     #[arg(long)]
     aggregate: bool,
     /// Measure how well three nodes hold a subscriber to one rate, in the cases whose name has this text (needs root)
-    ///
-    /// The case "mixed-releases" runs only with `--baseline`.
     #[arg(long, value_name = "TEXT", num_args = 0..=1, default_missing_value = "")]
     one_rate: Option<String>,
     /// Measure the CPU time for an ISP's traffic with rate limits, beside l2tpns, in this many rounds (needs root)
@@ -109,7 +107,7 @@ pub struct Options {
     /// If the host's kernel has that module, also compares the CPU time on the host.
     #[arg(long)]
     kernel_l2tp: bool,
-    /// Path of a `holdfast` binary to compare with, for `--isp-mix`, `--one-rate`, `--threads` and `setup` cases
+    /// Path of a `holdfast` binary to compare with, for `--isp-mix`, `--threads` and `setup` cases
     #[arg(long, value_name = "PROGRAM", conflicts_with = "setup")]
     baseline: Option<PathBuf>,
     /// Connect N sessions and their tunnels at once, as after an outage
@@ -258,7 +256,7 @@ impl Options {
         if let Some(filter) = &self.one_rate {
             crate::chaos::prepare()?;
             holdfast_host::apt::install_missing(&[("ethtool", "ethtool")])?;
-            for (_, result) in forwarding::one_rate(&setting.program, self.baseline.as_deref(), filter) {
+            for (_, result) in forwarding::one_rate(&setting.program, filter) {
                 self.print(&result?)?;
             }
         }

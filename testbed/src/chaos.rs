@@ -141,7 +141,7 @@ impl Options {
             let fit: Vec<_> =
                 chosen.iter().filter(|scenario| LabKind::of(scenario.needs) == kind).copied().collect();
             let setting = match kind {
-                LabKind::WithRadius | LabKind::RolledBack(_) | LabKind::OlderRelease(_) => setting.small(),
+                LabKind::WithRadius | LabKind::RolledBack(_) => setting.small(),
                 _ => setting,
             };
             let (first, next) = self.programs(kind, &program)?;
@@ -168,13 +168,15 @@ impl Options {
     fn programs(&self, kind: LabKind, current: &Path) -> std::io::Result<(PathBuf, Option<PathBuf>)> {
         let current = current.to_owned();
         Ok(match (kind, &self.previous) {
-            (LabKind::RolledBack(_) | LabKind::PreviousPair | LabKind::OlderRelease(_), Some(previous)) => {
+            (LabKind::RolledBack(_) | LabKind::PreviousPair, Some(previous)) => {
                 (previous.canonicalize()?, Some(current))
             }
             (LabKind::PreviousPair, None) => {
                 (node_program::build_release(node_program::PREVIOUS_RELEASE)?, Some(current))
             }
-            (LabKind::RolledBack(commit) | LabKind::OlderRelease(commit), None) => {
+            (LabKind::RolledBack(commit), None) => {
+                // The scenario needs this release too, and must not build it while its cluster runs.
+                node_program::build_release(node_program::PREVIOUS_RELEASE)?;
                 (node_program::build_release(commit)?, Some(current))
             }
             (LabKind::Upgraded, _) => {
@@ -198,7 +200,6 @@ impl Options {
         ChaosLabSettings {
             program: program.to_owned(),
             next_program: next_program.map(Path::to_owned),
-            starts_with_0_1: matches!(kind, LabKind::OlderRelease(_)),
             nodes: match kind {
                 LabKind::WithWitness => NODES_WITH_WITNESS,
                 LabKind::Pair | LabKind::PreviousPair => 2,
@@ -206,7 +207,7 @@ impl Options {
             },
             witness,
             bfd_ms: self.bfd_ms,
-            radius: matches!(kind, LabKind::WithRadius | LabKind::RolledBack(_) | LabKind::OlderRelease(_)),
+            radius: matches!(kind, LabKind::WithRadius | LabKind::RolledBack(_)),
             switched: kind == LabKind::WithNextLns,
             ipsec: kind == LabKind::WithIpsec,
             mppe: kind == LabKind::WithMppe || (self.mppe && kind == LabKind::Standard),
@@ -215,7 +216,7 @@ impl Options {
                 _ => self.l2tpv3.filter(|_| matches!(kind, LabKind::Standard | LabKind::WithRadius)),
             },
             rate_limits: kind == LabKind::Standard,
-            sites: kind != LabKind::OlderRelease(node_program::FIRST_RELEASE),
+            sites: true,
             seed,
             ..ChaosLabSettings::default()
         }
@@ -264,7 +265,6 @@ enum LabKind {
     Standard,
     Upgraded,
     RolledBack(&'static str),
-    OlderRelease(&'static str),
     SplitRouters,
     WithWitness,
     Pair,
@@ -283,7 +283,6 @@ impl LabKind {
             LabRequirement::Anything | LabRequirement::Cluster => Self::Standard,
             LabRequirement::Upgrade => Self::Upgraded,
             LabRequirement::RollbackTo(commit) => Self::RolledBack(commit),
-            LabRequirement::OlderRelease(commit) => Self::OlderRelease(commit),
             LabRequirement::SplitRouters => Self::SplitRouters,
             LabRequirement::Pair => Self::Pair,
             LabRequirement::PreviousPair => Self::PreviousPair,

@@ -24,10 +24,11 @@
 /// * Version 17 stores the NAS attributes of sessions, the sources of their limits, unanswered calls and the progress
 ///   towards the skip after a ride-through, marks unverified sessions, and gives pending accounting records an
 ///   extension list.
+/// * Version 18 stores every value of a row in a named field.
 ///
 /// A build with `--cfg holdfast_next` imitates a future release. It has one more version, in which rows gain
 /// a field (`replica::next_release`). Such a build only serves to test upgrades, and is never released.
-pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 18 } else { 17 };
+pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 19 } else { 18 };
 
 /// The version of a table that has never been raised.
 pub const FIRST_VERSION: u32 = 1;
@@ -35,10 +36,9 @@ pub const FIRST_VERSION: u32 = 1;
 /// The newest table version of the previous release, to which an upgrade can be rolled back.
 pub const ROLLBACK_VERSION: u32 = 17;
 
-/// The daemon raises an existing table to this version automatically, and beyond it only when the upgrade is
-/// finalized. It does not follow [`ROLLBACK_VERSION`], because installing a release would then finalize the
-/// upgrade before it.
-pub const AUTOMATIC_VERSION_MAX: u32 = 11;
+/// The oldest table version at which a node serves. A starting node raises an older table to it, and no member may
+/// support less. Only a finalization raises an existing table further.
+pub const MINIMUM_VERSION: u32 = 17;
 
 /// First table version in which only the owner node may change a tunnel. The check needs a version because an
 /// older binary would accept changes that this one refuses.
@@ -51,9 +51,6 @@ pub const TRAFFIC_FINAL_FROM: u32 = 4;
 /// First table version in which a session may explicitly take over the address of another user's session.
 pub(crate) const REPLACE_ANY_FROM: u32 = 4;
 
-/// First table version in which a session's row records the CoA and Disconnect requests applied to it.
-pub const COA_REQUESTS_FROM: u32 = 5;
-
 /// First table version that tracks the time spent without a leader; see [`crate::Table::elapsed_ms`].
 pub const ELAPSED_FROM: u32 = 6;
 
@@ -64,28 +61,8 @@ pub(crate) const FAIR_EVICTION_FROM: u32 = 7;
 /// First table version with tunnel switching to other LNSs.
 pub const SWITCHING_FROM: u32 = 8;
 
-/// First table version with site-to-site tunnels.
-pub const SITES_FROM: u32 = 9;
-
-/// First table version with inter-node forwarding of frames from the next LNS to a LAC that requires
-/// sequencing.
-pub const SEQUENCED_SWITCHING_FROM: u32 = 9;
-
-/// First table version in which a site-to-site session may be an outgoing call, and may share a LAC's tunnel.
-pub const OUTGOING_CALLS_FROM: u32 = 10;
-
-/// First table version in which a tunnel's row stores its IPsec mode.
-pub const IPSEC_FROM: u32 = 10;
-
 /// First table version with L2TPv3, for PPP and for Ethernet.
 pub const L2TPV3_FROM: u32 = 10;
-
-/// First table version in which a session's row may hold MPPE keys.
-pub const MPPE_FROM: u32 = 10;
-
-/// A member that supports this version accepts UDP datagrams from other members with the packets of anchored
-/// sessions (those whose packets only the owner node can send).
-pub const PASSED_DATAGRAMS_FROM: u32 = 10;
 
 /// First table version that stores the failure timeout and the lease ([`crate::Timers`]).
 pub const TIMERS_FROM: u32 = 10;
@@ -105,15 +82,9 @@ pub const RIDE_THROUGH_FROM: u32 = 12;
 /// First table version in which rows have [extension lists](crate::extensions).
 pub(crate) const EXTENSIONS_FROM: u32 = 12;
 
-/// First table version in which a session may have an [`Expiry`](crate::records::Expiry).
-pub const EXPIRY_FROM: u32 = 13;
-
 /// First table version that stores [shared networks](crate::Table::shared_networks): IPv4 networks that
 /// contain the addresses of several subscribers.
 pub const SHARED_NETWORKS_FROM: u32 = 13;
-
-/// First table version in which a session may have a quota.
-pub const QUOTAS_FROM: u32 = 14;
 
 /// First table version in which a customer's lines may share addresses, and a line may be marked as silent.
 pub const MULTI_LINE_FROM: u32 = 14;
@@ -121,30 +92,12 @@ pub const MULTI_LINE_FROM: u32 = 14;
 /// First table version in which a session may be in a [VRF](crate::records::Vrf).
 pub const VRFS_FROM: u32 = 15;
 
-/// First table version in which a session may have [`RouteTags`](crate::records::RouteTags).
-pub const ROUTE_TAGS_FROM: u32 = 16;
-
 /// First table version that stores [`NasAttributes`](crate::records::NasAttributes), and the
 /// [extensions of pending accounting records](crate::Table::pending_extensions).
 pub const NAS_ATTRIBUTES_FROM: u32 = 17;
 
 /// First table version in which a session may have [`ServiceSources`](crate::records::ServiceSources).
 pub const SERVICE_SOURCES_FROM: u32 = 17;
-
-/// First table version in which a tunnel may have [`GapCopies`](crate::records::GapCopies).
-pub const GAP_COPIES_FROM: u32 = 17;
-
-/// First table version in which a tunnel may have [`UnansweredCalls`](crate::records::UnansweredCalls).
-pub const UNANSWERED_CALLS_FROM: u32 = 17;
-
-/// First table version in which a session may be [`Unverified`](crate::records::Unverified).
-pub const UNVERIFIED_FROM: u32 = 17;
-
-/// A member that supports this table version accepts Raft's heartbeats and votes in datagrams too.
-pub const RAFT_DATAGRAMS_FROM: u32 = 17;
-
-/// The oldest table version that this binary can apply. Nodes without a common version cannot form a cluster.
-pub const OLDEST_COMMAND_VERSION: u32 = 1;
 
 /// The newest supported version of the snapshot's contents. A newer snapshot is refused. Only a cluster that
 /// was recovered writes version 2: it has a cluster generation, which a binary that supports only version 1

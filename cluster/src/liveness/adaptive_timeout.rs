@@ -84,8 +84,7 @@ impl Liveness {
         seen.map(|peer| peer.wanted_timeout).fold(self.wanted_timeout(now), Duration::max)
     }
 
-    /// Returns the timer change that this node, as leader, must propose now. Call this on each tick, once the
-    /// table has version [`TIMERS_FROM`](crate::limits::TIMERS_FROM).
+    /// Returns the timer change that this node, as leader, must propose now. Call this on each tick.
     pub fn next_timers(&mut self, now: Duration) -> Option<Timers> {
         let (timers, needed) = (self.timers, self.needed_timeout(now));
         if needed >= timers.timeout() {

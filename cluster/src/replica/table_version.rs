@@ -5,7 +5,7 @@
 
 use super::Replica;
 use crate::commands::Raise;
-use crate::limits::FIRST_VERSION;
+use crate::limits::{FIRST_VERSION, MINIMUM_VERSION};
 
 /// How far a leader raises the table version automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,7 +36,9 @@ impl Replica {
             VersionCeiling::AfterFirstRaise(_) if current == FIRST_VERSION => u32::MAX,
             VersionCeiling::At(version) | VersionCeiling::AfterFirstRaise(version) => version,
         };
-        if let Some(version) = self.consensus.common_version().map(|common| common.min(ceiling))
+        // A cluster with an outdated member is left as it is, so that its upgrade can be abandoned.
+        let common = self.consensus.common_version().filter(|common| *common >= MINIMUM_VERSION);
+        if let Some(version) = common.map(|common| common.min(ceiling))
             && version > current
         {
             // If the queue is full, the next call tries again.

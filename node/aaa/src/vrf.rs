@@ -24,8 +24,6 @@ pub enum VrfError {
     Conflict(String, String),
     #[error("the realm {realm:?} may not use the VRF {vrf:?}; correct the reply or [[realm]] allowed_vrfs")]
     NotAllowed { realm: String, vrf: String },
-    #[error("VRFs cannot be used until the upgrade is finalized; run \"holdfast cluster finalize\"")]
-    NotFinalized,
     #[error("this call has already logged in to another VRF; the subscriber must dial again")]
     Changed,
 }

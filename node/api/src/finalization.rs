@@ -1,7 +1,6 @@
 //! Reports about the finalization of an upgrade: the last step, which enables new storage formats and rules
 //! out a rollback.
 
-use holdfast_cluster::limits::FIRST_VERSION;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -19,15 +18,10 @@ pub struct PendingFinalization {
     pub deadline_unix_s: Option<u64>,
     /// Why there is no deadline; empty if there is one.
     pub reason: String,
-    /// The features that become available with the finalization, such as `ride-through`.
+    /// The features that become available with the finalization.
     pub waiting_features: Vec<String>,
-}
-
-impl PendingFinalization {
-    /// Whether this is no upgrade, but a cluster whose table keeps its first version until every member has started.
-    pub fn is_new_cluster(&self) -> bool {
-        self.table_version == FIRST_VERSION
-    }
+    /// Whether this is no upgrade, but a new cluster that waits until every member has started.
+    pub is_new_cluster: bool,
 }
 
 /// The result of `holdfast cluster finalize`.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use config::{Map, Value, ValueKind};
+use holdfast_cluster::limits::MINIMUM_VERSION;
 
 use super::load::line_numbers::join;
 use super::load::read::{RawValue, Reader, Scalar};
@@ -56,7 +57,7 @@ pub(super) fn note_new_keys(values: &Map<String, Value>, version: u32, reader: &
             ValueKind::Array(tables) => tables.as_slice(),
             _ => std::slice::from_ref(value),
         };
-        for key in (section.keys)().into_iter().filter(|key| key.since > version) {
+        for key in (section.keys)().into_iter().filter(|key| key.since.max(MINIMUM_VERSION) > version) {
             let has_key =
                 |table: &Value| matches!(&table.kind, ValueKind::Table(keys) if keys.contains_key(key.name));
             for (index, _) in tables.iter().enumerate().filter(|(_, table)| has_key(table)) {
@@ -97,8 +98,8 @@ mod tests {
         let keys = SECTIONS.iter().flat_map(|section| (section.keys)());
         assert_eq!(
             keys.filter(|key| key.since == 0).count(),
-            293,
-            "commit 05707f7 has this many keys; declare a later key with since(), so that `holdfast check` lists it"
+            351,
+            "release 0.4.0 has this many keys; declare a later key with since(), so that `holdfast check` lists it"
         );
     }
 

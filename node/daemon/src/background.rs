@@ -32,7 +32,6 @@ pub fn spawn(tasks: &mut Tasks, members: &Arc<MemberRpc>, coa_sockets: Vec<CoaSo
     tasks.spawn(Task::essential("restart-failback"), shared, rolling_restart::take_share_after_restart);
     tasks.spawn(Task::essential("witness-role"), shared, witness_role::follow_role_changes);
     tasks.spawn(Task::essential("membership"), shared, auto_membership::reconcile_membership);
-    tasks.spawn(Task::essential("unfit-handover"), shared, handover::hand_over_while_unfit);
     tasks.spawn(Task::essential("pseudowire-reports"), shared, pseudowire_failover::report);
     tasks.spawn(Task::essential("pseudowire-handover"), shared, pseudowire_failover::hand_over);
     tasks.spawn(Task::optional("finalization"), members, finalization::run_countdown);

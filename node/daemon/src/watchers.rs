@@ -18,7 +18,6 @@ pub mod ride_through_status;
 mod test_logins;
 pub mod thread_health;
 mod trunks;
-pub mod unsupported_sections;
 
 use std::sync::Arc;
 
@@ -58,7 +57,6 @@ pub fn spawn_watchers(
     tasks.spawn(Task::optional("config-digests"), common, fitness_poll::send_config_digests);
     tasks.spawn(Task::optional("certificate-expiry"), &node.config, certificate_log::run);
     tasks.spawn(Task::optional("readiness-log"), sources, readiness::log_problems);
-    tasks.spawn(Task::optional("unsupported-sections"), common, unsupported_sections::check_after_startup);
     tasks.spawn(Task::optional("free-memory"), &(), |()| allocator::purge_periodically());
     let disk = (space.clone(), node.config.load().node.data_dir.clone(), node.metrics.clone());
     tasks.spawn(Task::optional("disk-space"), &disk, |(space, dir, metrics)| {

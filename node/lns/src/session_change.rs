@@ -46,8 +46,7 @@ pub struct SessionSettingsChange {
     /// The complete list of per-subscriber filter rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rules: Option<Vec<String>>,
-    /// Where the new rates and filters come from. Empty while the session table cannot store that, because a member
-    /// with an earlier release would reject the change.
+    /// Where the new rates and filters come from.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<Source>,
     /// Session timeout in seconds since the session opened, or 0 for none.
@@ -122,15 +121,6 @@ impl SessionSettingsChange {
         Some(row)
     }
 
-    /// Omits a reset of `line_up` or `line_down` if none of these sessions has such a limit, because a member
-    /// that runs an earlier release rejects a change with those fields.
-    pub fn omit_needless<'a>(&mut self, mut rows: impl Iterator<Item = &'a SessionRow>) {
-        if !rows.any(|row| LineRatePolicy::of(row).iter().any(LineRatePolicy::is_set)) {
-            self.line_up = self.line_up.filter(LineRatePolicy::is_set);
-            self.line_down = self.line_down.filter(LineRatePolicy::is_set);
-        }
-    }
-
     fn line_rates(&self, row: &SessionRow) -> [LineRatePolicy; 2] {
         let [up, down] = LineRatePolicy::of(row);
         [self.line_up.unwrap_or(up), self.line_down.unwrap_or(down)]
@@ -196,11 +186,7 @@ mod tests {
             half
         );
 
-        let mut removal = line_up(LineRatePolicy::default());
-        removal.omit_needless([&plain, &limited].into_iter());
-        assert_eq!(removal.applied(limited).as_ref(), Some(&plain));
-        removal.omit_needless([&plain].into_iter());
-        assert_eq!(removal, rate_up(5));
+        assert_eq!(line_up(LineRatePolicy::default()).applied(limited), Some(plain));
     }
 
     fn rate_up(rate: u64) -> SessionSettingsChange {

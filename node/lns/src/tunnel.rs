@@ -65,7 +65,6 @@ use outbound::OutboundTunnelState;
 pub use outbound::{OutboundCall, dialled_endpoint, first_row, store_dialled_endpoint, tie_breaker};
 pub use outgoing_calls::CalledNumberFilter;
 pub use restore::RestoreParams;
-pub use ride_through_resync::UnstoredGapCopies;
 use session_and_accounting_ids::SESSION_ID_HOLD_DOWN_MS;
 use setups_during_handover::PendingCallSetups;
 pub use speed_updates::SessionRowReader;
@@ -131,7 +130,7 @@ pub struct Tunnel {
     after_occn: BTreeMap<u16, Command>,
     admission: CallAdmission,
     unanswered: Option<Box<waiting_calls::WaitingCalls>>,
-    /// The entry as last proposed. `None` while the table cannot store it.
+    /// The entry as last proposed. `None` before [`Self::list_unanswered_calls_in_row`].
     stored_unanswered: Option<UnansweredCalls>,
     /// Rows of calls that wait for their ICCN.
     waiting: BTreeMap<SessionId, Arc<SessionRow>>,

@@ -24,10 +24,6 @@ use crate::peers::{Hello, StoredMembership};
 use mismatch_and_clock_warnings::CLOCK_SKEW_MIN_S;
 pub use mismatch_and_clock_warnings::MemberMismatch;
 
-/// Releases that support this table version send fitness reports, which list a member's missing filters and
-/// RADIUS servers.
-const FITNESS_FROM: u32 = 12;
-
 /// Compares this node's configuration digests with those that the other members last sent.
 #[derive(Debug)]
 pub struct ConfigConsistencyChecker(Mutex<ConsistencyState>);
@@ -135,11 +131,6 @@ impl ConfigConsistencyChecker {
         }
     }
 
-    /// Whether a member runs a release that neither sends nor reads fitness reports.
-    pub fn is_before_fitness(&self, node: NodeId) -> bool {
-        self.state().reports.get(&node).is_some_and(|reported| reported.versions.1 < FITNESS_FROM)
-    }
-
     /// Records a recent reading of a member's wall clock (`theirs`) and the local time at that moment
     /// (`ours`).
     pub fn clock(&self, node: NodeId, theirs: Duration, ours: Duration) {
@@ -204,6 +195,13 @@ impl ConfigConsistencyChecker {
             std::cmp::Ordering::Greater => against.iter().find(leads).or(against.first()),
         };
         named.map(|(node, difference)| difference.text(*node))
+    }
+
+    /// Returns the reason if a member supports only older table versions than this node does.
+    pub fn outdated_member(&self) -> Option<String> {
+        let state = self.state();
+        let (node, _) = state.reports.iter().find(|(_, reported)| reported.versions.1 < state.versions.0)?;
+        Some(state.differences(*node).first()?.text(*node))
     }
 
     fn state(&self) -> MutexGuard<'_, ConsistencyState> {

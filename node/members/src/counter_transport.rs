@@ -13,7 +13,7 @@ use super::Members;
 use super::topics::{Topic, TopicHandler};
 use crate::peers::{Frame, PeerStatus, PeersHandle};
 use crate::traffic::exchange::{
-    CounterExchange, CounterExchangePeer, QUERY_TIMEOUT, ReportRecipients, ReportScope, SUPPORTED_FROM,
+    CounterExchange, CounterExchangePeer, QUERY_TIMEOUT, ReportRecipients, ReportScope,
 };
 use crate::traffic::member_report_times::report_timeout;
 use crate::traffic::{TotalsBySession, counter_store};
@@ -88,7 +88,7 @@ impl Members {
         self.exchange().plan(now, &peers)
     }
 
-    /// Sends a periodic report to each member, in the format that its release supports. This call blocks.
+    /// Sends a periodic report to each member. This call blocks.
     pub fn send_report(
         &self,
         plan: &ReportRecipients,
@@ -96,22 +96,12 @@ impl Members {
         closed_before: u64,
         mtus: impl IntoIterator<Item = (IpAddr, u16)>,
     ) {
-        let (nothing, mut reached) = (TotalsBySession::default(), Vec::new());
+        let mut reached = Vec::new();
         for scope in [ReportScope::Own, ReportScope::Changed, ReportScope::All] {
-            let [current, legacy] = [false, true].map(|is_legacy| {
-                let chosen = plan
-                    .recipients
-                    .iter()
-                    .filter(|(peer, peer_scope)| (peer.is_legacy, *peer_scope) == (is_legacy, scope));
-                Vec::from_iter(chosen.map(|(peer, _)| peer.node))
-            });
+            let chosen = plan.recipients.iter().filter(|(_, peer_scope)| *peer_scope == scope);
+            let nodes = Vec::from_iter(chosen.map(|(peer, _)| peer.node));
             let messages = self.exchange().report(plan, scope, sums, before);
-            reached.extend(self.send_paced(current, messages.map(|message| frame(&message))));
-            if !legacy.is_empty() {
-                let changed = sums.changed_since(if scope == ReportScope::All { &nothing } else { before });
-                let messages = counter_store::encode(clock::unix(), changed);
-                reached.extend(self.send_paced(legacy, messages.into_iter().map(Frame::Counters)));
-            }
+            reached.extend(self.send_paced(nodes, messages.map(|message| frame(&message))));
         }
         let mut last = counter_store::encode_closing(clock::unix(), std::iter::empty(), closed_before);
         last.push(counter_store::encode_path_mtus(clock::unix(), mtus));
@@ -151,10 +141,8 @@ impl Members {
             let node = status.member.id;
             CounterExchangePeer {
                 node,
-                // The Hello tells which form of the report the member knows.
-                is_connected: status.connected.is_some() && status.hello.is_some(),
+                is_connected: status.connected.is_some(),
                 is_heard: status.heard,
-                is_legacy: status.hello.is_some_and(|hello| hello.newest_version < SUPPORTED_FROM),
                 votes: group.voters.contains(&node),
                 forwards: group.contains(node) && !self.is_witness(node),
             }

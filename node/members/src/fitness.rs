@@ -22,7 +22,6 @@ pub use self::deficiency::MissingCapability;
 use holdfast_io::clock;
 
 use super::Members;
-use super::config_consistency::MemberMismatch;
 use super::topics::{Topic, TopicHandler};
 
 /// The [`FitnessAssessor`], shared between threads.
@@ -86,11 +85,6 @@ impl Members {
         OtherMemberState {
             is_healthy: works && self.can_own(node) && !self.is_full(node),
             is_witness: self.is_witness(node),
-            is_older: self.agreements().is_before_fitness(node),
-            may_have_other_filters: self
-                .agreements()
-                .differences(node)
-                .contains(&MemberMismatch::Subscribers),
         }
     }
 }

@@ -28,8 +28,6 @@ use super::topics::Topic;
 pub const FREEZE_REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a report or a heartbeat is valid.
 const REPORT_LIFETIME: Duration = Duration::from_secs(2);
-/// Releases that support this table version send freeze reports.
-const REPORTS_SINCE_VERSION: u32 = 12;
 
 /// The status that a member reports while any member is frozen.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,7 +112,7 @@ impl Members {
             Some(report) if report.failure.is_some() => OtherMemberStatus::Frozen(report.rank, report.turn),
             _ if !running.contains(&node) => OtherMemberStatus::Absent,
             Some(report) => OtherMemberStatus::Running(report.rank),
-            None => OtherMemberStatus::Running(self.rank_of_older_release(node).unwrap_or_default()),
+            None => OtherMemberStatus::Running(ForwardingAbility::default()),
         };
         let others: BTreeSet<NodeId> = group.all().into_iter().filter(|node| *node != me).collect();
         FrozenRestartInputs {
@@ -124,15 +122,5 @@ impl Members {
             is_in_every_quorum: !group.is_quorum(&others),
             others: others.into_iter().map(|node| (node, other(node))).collect(),
         }
-    }
-
-    /// Estimates how well a member forwards if its older release sends no reports. This case arises when an
-    /// operator rolls back to fix a freeze. Such a member forwards if it is in sync with a leader.
-    fn rank_of_older_release(&self, node: NodeId) -> Option<ForwardingAbility> {
-        let peer = self.peers.status().into_iter().find(|peer| peer.member.id == node)?;
-        let reports = self.peer_state.failover.reports(clock::since_boot());
-        let (_, report) = reports.into_iter().find(|(from, _)| *from == node)?;
-        let serves = !self.is_witness(node) && !report.health.is_sick();
-        (serves && peer.hello?.newest_version < REPORTS_SINCE_VERSION).then(|| report.extent.into())
     }
 }

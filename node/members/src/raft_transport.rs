@@ -3,7 +3,6 @@
 use std::sync::{Arc, OnceLock};
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::limits::RAFT_DATAGRAMS_FROM;
 use holdfast_cluster::replica::Transport;
 
 use super::raft_datagrams;
@@ -23,9 +22,7 @@ impl PeerRaftTransport {
 impl Transport for PeerRaftTransport {
     fn send(&mut self, to: NodeId, message: Vec<u8>) {
         if let Some(peers) = self.0.get() {
-            if let Some(copy) =
-                raft_datagrams::encode(&message).filter(|_| peers.supports(to, RAFT_DATAGRAMS_FROM))
-            {
+            if let Some(copy) = raft_datagrams::encode(&message) {
                 let _ = peers.send_datagram(to, copy);
             }
             // Raft retransmits lost messages.

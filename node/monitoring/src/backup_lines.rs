@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::limits::MULTI_LINE_FROM;
 use holdfast_cluster::records::Silence;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::DropReason;
@@ -68,7 +67,7 @@ pub(crate) async fn run(node: Arc<NodeHandles>, timeline: Arc<Timeline>) {
         if node.table.published().leads() {
             switches::record(&node, &timeline, switched);
         }
-        if monitor.list.lines.is_empty() || node.table.published().version() < MULTI_LINE_FROM {
+        if monitor.list.lines.is_empty() {
             continue;
         }
         let own = monitor.report();

@@ -43,7 +43,6 @@ pub use self::bin::BinWidth;
 pub(crate) use self::bin::MeasurementBin;
 pub use self::key::SeriesKey;
 use self::messages::Message;
-use self::probe_planner::ProbingPauseReason;
 pub use self::query::{BinWindow, QueryResult, SeriesKeyRange};
 pub use self::series::{TimeSeries, of_line};
 use holdfast_members::peers::Frame;
@@ -145,12 +144,6 @@ impl LineQualityHandle {
     /// Returns the warnings about probing and storage for the operator.
     pub fn warnings(&self) -> Vec<String> {
         let status = *self.status.lock();
-        let paused = status.pause.and_then(|pause| match pause {
-            ProbingPauseReason::Starting => None,
-            ProbingPauseReason::OlderMember(node) => Some(format!(
-                "lines are not probed for loss and latency, because node {node} runs an older release; upgrade that node"
-            )),
-        });
         let slowed = (status.slowdown > 1).then(|| {
             let cause = match status.is_backing_off {
                 true => "a member has stalled in the last five minutes; check the CPU load of the members",
@@ -158,7 +151,7 @@ impl LineQualityHandle {
             };
             format!("lines are probed {} times less often than configured, because {cause}", status.slowdown)
         });
-        paused.into_iter().chain(slowed).chain(self.store.warning()).collect()
+        slowed.into_iter().chain(self.store.warning()).collect()
     }
 
     fn send_to_all(&self, message: &Message) {

@@ -74,9 +74,9 @@ pub struct StopRecorder {
 }
 
 impl Timeline {
-    /// Loads the files in the background, and records the start of the node. `table_version` is that of the stored
-    /// session table. Must be called inside a tokio runtime.
-    pub fn start(common: RuntimeHandles, table_version: u32) -> io::Result<Arc<Self>> {
+    /// Loads the files in the background, and records the start of the node. `is_upgrade` tells whether an earlier release
+    /// has written the session table.
+    pub fn start(common: RuntimeHandles, is_upgrade: bool) -> io::Result<Arc<Self>> {
         let (writer, commands) = mpsc::sync_channel(COMMANDS_MAX);
         let store = Store::new(retention(&common.config.load()));
         let timeline = Arc::new(Self {
@@ -89,7 +89,7 @@ impl Timeline {
         });
         let (own, started_ms) = (timeline.clone(), now_ms());
         let thread = std::thread::Builder::new().name("timeline".into());
-        thread.spawn(move || writer::run(&own, started_ms, table_version, &commands))?;
+        thread.spawn(move || writer::run(&own, started_ms, is_upgrade, &commands))?;
         Task::optional("timeline-exchange").spawn(&timeline, observer::follow_members);
         Ok(timeline)
     }
@@ -176,11 +176,6 @@ impl Timeline {
         let warnings = [
             (!self.is_enabled(), "no events are kept, because [history] timeline_days is 0"),
             (!*self.is_loaded.borrow(), "this node is still reading its timeline; try again"),
-            (
-                !self.is_finalized(),
-                "until the upgrade is finalized, the timeline is kept only in memory, and a member with an older \
-                 release records nothing",
-            ),
             (self.has_disk_error.load(Relaxed), "this node cannot store its timeline; check its disk"),
             (
                 members.is_some_and(|it| it.peers().connected().len() + 1 < it.group().all().len()),
@@ -214,10 +209,6 @@ impl Timeline {
 
     fn is_enabled(&self) -> bool {
         self.common.config.load().history.timeline_days > 0
-    }
-
-    fn is_finalized(&self) -> bool {
-        self.common.table.published().version() >= files::WRITTEN_FROM
     }
 
     fn me(&self) -> u64 {

@@ -90,8 +90,6 @@ struct AccountingDeliveryTask {
     polled_at: Duration,
     /// Whether the outbox has new records since the last read.
     has_unread: bool,
-    /// When this node last gained or lost a tunnel group.
-    epochs_changed_at: Duration,
     /// Whether an Accounting-On may still have to be sent.
     may_send_on: bool,
     /// Signals the first session's start. This cancels a pending Accounting-On, which would end that session
@@ -137,7 +135,6 @@ pub(crate) async fn deliver_records(
         is_counting: false,
         polled_at: Duration::ZERO,
         has_unread: true,
-        epochs_changed_at: Duration::ZERO,
         may_send_on: true,
         first_session: watch::Sender::new(false),
         accounted_until_ms: BTreeMap::new(),
@@ -177,7 +174,7 @@ impl AccountingDeliveryTask {
 
     async fn run_once(&mut self) {
         if self.outbox.sync_owned_groups(self.common.table.published()) {
-            (self.epochs_changed_at, self.has_unread) = (clock::since_boot(), true);
+            self.has_unread = true;
         }
         self.sync_interim_interval();
         let now = clock::since_boot();

@@ -84,7 +84,7 @@ pub(crate) enum ClusterCommand {
     },
     /// Redistribute the tunnel groups over all running nodes, in roughly equal shares
     Rebalance(NodeRequestArgs),
-    /// Finalize an upgrade, which enables its new features and rules out a rollback
+    /// Finalize an upgrade, which enables the new storage format and rules out a rollback
     ///
     /// Run this command on any member, or on a standalone node. Every member must be running the new release.
     /// It cannot be undone. Without it, the upgrade is finalized when [node] auto_finalize has passed.

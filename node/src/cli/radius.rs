@@ -132,7 +132,6 @@ pub(super) fn run(args: &RadiusArgs) -> Result<(), CliError> {
         context: AttributeContext {
             policies: &Policies::of(&config),
             settings: &config.aaa.attributes,
-            stores_quotas: true,
             time: WallTime { unix_s: clock::unix().as_secs(), zone: dates::local_offset },
         },
     };

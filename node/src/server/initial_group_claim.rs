@@ -1,12 +1,13 @@
 //! Claims the node's tunnel groups (the sets of tunnels that it owns) in the session table before a starting
-//! process serves them, so that the process cannot race its predecessor.
+//! process serves them, so that the process cannot race its predecessor. An older table is first raised to the
+//! minimum version, so no other code has to handle one.
 
 use std::time::Duration;
 
 use holdfast_cluster::{ApplyResult, NodeId};
 use holdfast_config::Config;
 use holdfast_members::Members;
-use holdfast_runtime::table::handle::{TAKE_TIMEOUT, is_taken, take_command};
+use holdfast_runtime::table::handle::{TAKE_TIMEOUT, is_taken, raise_command, take_command};
 use holdfast_runtime::table::{ProposalReplyTarget, TableHandle};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, sleep, timeout};
@@ -19,6 +20,9 @@ const STANDALONE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often to check whether the session table has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How long to wait for the Hello of every member before an older table is raised.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a node that waits for a quorum logs a warning.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -64,13 +68,36 @@ pub(super) async fn take(
             if let Some(why) = members.and_then(|members| members.agreements().refusal(leader)) {
                 return Err(GroupOwnershipError::Disagrees(why));
             }
-            let taken = take_once(table, node, in_cluster, &mut late).await;
-            if let Some(incarnation) = taken.map_err(GroupOwnershipError::NotReady)? {
-                return Ok(incarnation);
+            match table.ask(|table| (raise_command(table), table.known_nodes().next().is_some())).await {
+                Some((Some(raise), has_served)) => {
+                    let is_patient = has_served && started.elapsed() < HELLO_TIMEOUT;
+                    if members.map_or(Ok(true), |members| may_raise(node, members, is_patient))? {
+                        // The next round reads the outcome from the table.
+                        let (waiter, reply) = oneshot::channel();
+                        table.propose(ProposalReplyTarget::Waiter(waiter), raise);
+                        let _ = timeout(TAKE_TIMEOUT, reply).await;
+                    }
+                }
+                Some((None, _)) => {
+                    let taken = take_once(table, node, in_cluster, &mut late).await;
+                    if let Some(incarnation) = taken.map_err(GroupOwnershipError::NotReady)? {
+                        return Ok(incarnation);
+                    }
+                }
+                None => {}
             }
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Fails if a running member would stop at the raised table. If `is_patient`, every member must have sent its Hello.
+fn may_raise(node: NodeId, members: &Members, is_patient: bool) -> Result<bool, GroupOwnershipError> {
+    let heard = members.agreements().pasts();
+    if let Some(why) = members.agreements().outdated_member() {
+        return Err(GroupOwnershipError::Disagrees(why));
+    }
+    Ok(!is_patient || members.group().all().iter().all(|other| *other == node || heard.contains_key(other)))
 }
 
 fn log_wait_reason(node: NodeId, waited: Duration, members: Option<&Members>) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_cluster::limits::{COMMAND_VERSION, OLDEST_COMMAND_VERSION};
+use holdfast_cluster::limits::{COMMAND_VERSION, MINIMUM_VERSION};
 use holdfast_cluster::replica::{Lineage, Replica};
 use holdfast_config::Config;
 use holdfast_daemon::recovery::obsolete_data_dir::SupersededMarkerWriter;
@@ -35,7 +35,7 @@ pub(crate) fn connect_to_members(
         return Ok(None);
     };
     peers.hello.past = past;
-    let agreements = ConfigConsistencyChecker::new(ours, (OLDEST_COMMAND_VERSION, COMMAND_VERSION));
+    let agreements = ConfigConsistencyChecker::new(ours, (MINIMUM_VERSION, COMMAND_VERSION));
     let peer_state = Arc::new(SharedPeerState::new(agreements));
     let incoming = PeerDispatcher::new(table.clone(), shards.to_vec(), peer_state.clone(), metrics.clone());
     let incoming = SupersededMarkerWriter { events: incoming, data_dir: config.node.data_dir.clone() };

@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use holdfast_aaa::Filters;
 use holdfast_aaa::radius::client::Settings;
 use holdfast_api::BindError;
+use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_cluster::log::{DiskLog, LogError};
 use holdfast_cluster::panics::{self, Panic};
 use holdfast_cluster::replica::{Lineage, Replica, ReplicaConfig, ReplicaError, is_fresh};
@@ -209,7 +210,9 @@ impl RunningNode {
             metrics: metrics.clone(),
         };
         // The timeline starts before the wait for a quorum, so that it records and answers during that wait.
-        let timeline = Timeline::start(common.clone(), replica.table().version())?;
+        let stored = replica.table();
+        let is_upgrade = stored.known_nodes().next().is_some() && stored.version() < COMMAND_VERSION;
+        let timeline = Timeline::start(common.clone(), is_upgrade)?;
         let mut stop_recorder = timeline.stop_recorder();
         let mut record_failure = |_: &StartError| stop_recorder.record(StopCause::Failure);
         front.waits.set_timeline(timeline.clone());
@@ -281,12 +284,7 @@ impl RunningNode {
             over_ip,
             finalization,
             filters: ArcSwap::from(filters),
-            history: CallHistory::start_with_timeline(
-                common.clone(),
-                checkpoint.clone(),
-                quality.clone(),
-                timeline,
-            )?,
+            history: CallHistory::start(common.clone(), checkpoint.clone(), quality.clone(), timeline)?,
             quality,
             checkpoint,
             pulses: registry.clone(),

@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use holdfast_cluster::limits::NAS_ATTRIBUTES_FROM;
 use holdfast_config::radius_attributes::dictionary::Code;
 use holdfast_config::radius_attributes::dictionary::attribute::*;
 use holdfast_host::process::Process;
@@ -14,7 +13,7 @@ use nix::sys::signal::Signal;
 use crate::accounting::radius_section;
 use crate::coa::CoaClient;
 use crate::fixture::{TestCluster, text};
-use crate::members::finalize::{raise_table_to, standalone};
+use crate::members::finalize::{run_previous_release, standalone};
 use crate::mock_radius::{MockRadius, ReceivedAccountingRequest, SECRET, START, STOP};
 use crate::test_lac::connect_lac;
 
@@ -145,7 +144,7 @@ fn sessions_keep_their_nas_attributes_through_reloads_and_a_restart() {
 #[test]
 fn sessions_from_before_the_finalization_keep_their_nas_attributes() {
     let node = standalone();
-    raise_table_to(&node, NAS_ATTRIBUTES_FROM - 1);
+    run_previous_release(&node);
     let mut bed = Bed::new(node, "[aaa]\nnas_identifier = 'first'\n");
     let call = bed.dial("ada");
     bed.record(START, "ada");

@@ -10,14 +10,6 @@ use holdfast_host::toolchain::{current_profile, target_dir, workspace};
 
 /// The commit to which an upgrade can be rolled back.
 pub const PREVIOUS_RELEASE: &str = "50d8bc7";
-/// Release 0.2.0. Its members exchange no counters of other members, no fitness reports and no rates.
-pub const RELEASE_0_2: &str = "05707f7";
-/// The oldest commit from which a cluster can be upgraded. It has no site-to-site tunnels.
-pub const FIRST_RELEASE: &str = "8cfcd63";
-
-/// The `quick` profile for earlier releases, because the first one does not define it.
-const QUICK_PROFILE: [&str; 5] =
-    ["inherits='release'", "opt-level=1", "lto='off'", "debug=false", "incremental=false"];
 
 /// Returns `given`, or else builds the daemon from this workspace with the running executable's profile.
 pub fn find_or_build(given: Option<&Path>) -> io::Result<PathBuf> {
@@ -67,7 +59,6 @@ pub fn build_release(commit: &str) -> io::Result<PathBuf> {
     }
     build(
         build_command(&current_profile())
-            .args(QUICK_PROFILE.map(|setting| format!("--config=profile.quick.{setting}")))
             .current_dir(sources)
             .arg("--target-dir")
             .arg(directory.join("target")),

@@ -45,7 +45,7 @@ pub(crate) use cases::quick_case_names;
 pub(crate) use ethernet::ethernet;
 pub(crate) use fast_path::FAST_PATH_SHARE;
 pub(crate) use mix::{isp_mix, kernel_l2tp};
-pub(crate) use one_rate::{MIXED_RELEASES, one_rate};
+pub(crate) use one_rate::one_rate;
 pub(crate) use options::ForwardingOptions;
 pub(crate) use server::ServerKind;
 pub(crate) use shaping::shaping;

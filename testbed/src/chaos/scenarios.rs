@@ -29,7 +29,7 @@ mod upgrade;
 use holdfast_cluster::limits::ROLLBACK_VERSION;
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::fixture::ChaosFixture;
-use holdfast_lab::node_program::{FIRST_RELEASE, PREVIOUS_RELEASE, RELEASE_0_2};
+use holdfast_lab::node_program::PREVIOUS_RELEASE;
 
 /// A scenario's name, description, requirements and entry point.
 #[derive(Clone, Copy, Debug)]
@@ -49,10 +49,8 @@ pub(crate) enum LabRequirement {
     Cluster,
     /// Several serving nodes that are upgraded irreversibly, so other scenarios cannot share them.
     Upgrade,
-    /// Several nodes that start with this release and can return to it, with FreeRADIUS, IPv6 and L2TPv3.
+    /// Several nodes that start with this release, and can return to the previous release, with FreeRADIUS, IPv6 and L2TPv3.
     RollbackTo(&'static str),
-    /// Several nodes that start with this commit, to which no rollback leads, with FreeRADIUS and IPv6.
-    OlderRelease(&'static str),
     /// Several serving nodes, between routers without a direct link.
     SplitRouters,
     /// Two serving nodes and a witness, which only votes in Raft.
@@ -334,14 +332,14 @@ pub(crate) const ALL: &[Scenario] = &[
     Scenario {
         name: "counters-mixed",
         about: "upgrade two nodes, one with damaged counter files, and roll them back; checks the bills",
-        needs: LabRequirement::RollbackTo(RELEASE_0_2),
+        needs: LabRequirement::RollbackTo(PREVIOUS_RELEASE),
         play: radius::counters::mixed,
     },
     Scenario {
         name: "upgrade-unfit",
         about: "the only upgraded member lacks a filter, and then [[radius]]",
-        needs: LabRequirement::RollbackTo(RELEASE_0_2),
-        play: radius::unfit::among_older_release,
+        needs: LabRequirement::RollbackTo(PREVIOUS_RELEASE),
+        play: radius::unfit::among_previous_release,
     },
     Scenario {
         name: "upgrade",
@@ -350,28 +348,16 @@ pub(crate) const ALL: &[Scenario] = &[
         play: |fixture| rollback::upgrade_and_roll_back(fixture, ROLLBACK_VERSION),
     },
     Scenario {
-        name: "upgrade-e967d1e",
-        about: "the same from release e967d1e, whose table version must stay until the finalization",
+        name: "upgrade-16",
+        about: "the same if the upgrade from 0.3.0 was never finalized; 0.3.0 itself is refused",
         needs: LabRequirement::RollbackTo("e967d1e"),
         play: |fixture| rollback::upgrade_and_roll_back(fixture, 16),
     },
     Scenario {
-        name: "upgrade-05707f7",
-        about: "the same from release 05707f7, whose table version must stay until the finalization",
-        needs: LabRequirement::RollbackTo(RELEASE_0_2),
+        name: "upgrade-11",
+        about: "the same if the upgrade from 0.2.0 was never finalized; 0.2.0 itself is refused",
+        needs: LabRequirement::RollbackTo("05707f7"),
         play: |fixture| rollback::upgrade_and_roll_back(fixture, 11),
-    },
-    Scenario {
-        name: "upgrade-8cfcd63",
-        about: "upgrade from release 8cfcd63 and finalize while calls arrive; checks the bills",
-        needs: LabRequirement::OlderRelease(FIRST_RELEASE),
-        play: upgrade::from_older_release,
-    },
-    Scenario {
-        name: "upgrade-e42d45e",
-        about: "upgrade from release e42d45e and finalize while calls arrive; checks the bills",
-        needs: LabRequirement::OlderRelease("e42d45e"),
-        play: upgrade::from_older_release,
     },
     Scenario {
         name: "upgrade-next",

@@ -43,7 +43,7 @@ use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_runtime::table::engine::TableEngine;
 use holdfast_runtime::table::forwarding::route_sync::RouteSync;
 use holdfast_runtime::table::handle::{
-    self, TAKE_TIMEOUT, TableReceiver, TableRequest, is_taken, take_command,
+    self, TAKE_TIMEOUT, TableReceiver, TableRequest, is_taken, raise_command, take_command,
 };
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_telemetry::metrics::Metrics;
@@ -158,8 +158,8 @@ pub struct Runtime {
     clock: Arc<VirtualClock>,
     packets: SimulatedPacketPath,
     shards: Vec<Shard>,
-    /// The proposed `Take`, and its incarnation number.
-    taking: Option<(u64, PendingProposal)>,
+    /// The proposed `Take` with its incarnation number, or the `Raise` that precedes it.
+    taking: Option<(Option<u64>, PendingProposal)>,
     events: Vec<Event>,
 }
 
@@ -230,7 +230,12 @@ impl Runtime {
         let (now, published) = (self.clock.since_boot(), self.shared.table.published());
         match &mut self.taking {
             _ if published.incarnation() != 0 => {}
-            Some((incarnation, proposal)) => match proposal.poll(now).map(is_taken) {
+            Some((None, raise)) => {
+                if raise.poll(now).is_ready() {
+                    self.taking = None;
+                }
+            }
+            Some((Some(incarnation), proposal)) => match proposal.poll(now).map(is_taken) {
                 Poll::Ready(Ok(true)) => {
                     published.set_incarnation(*incarnation);
                     published.bear();
@@ -241,9 +246,13 @@ impl Runtime {
                 Poll::Pending => {}
             },
             None if published.caught_up() => {
-                let take =
-                    take_command(self.table.replica().table(), published.me(), self.shared.cluster.is_some());
-                self.taking = Some((take.incarnation, self.propose(take.into(), TAKE_TIMEOUT)));
+                let table = self.table.replica().table();
+                let take = take_command(table, published.me(), self.shared.cluster.is_some());
+                let (incarnation, command) = match raise_command(table) {
+                    Some(raise) => (None, raise.into()),
+                    None => (Some(take.incarnation), take.into()),
+                };
+                self.taking = Some((incarnation, self.propose(command, TAKE_TIMEOUT)));
             }
             None => {}
         }

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::time::Duration;
 
-use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION, ISOLATION_LIMIT_S};
+use holdfast_cluster::limits::{ISOLATION_LIMIT_S, MINIMUM_VERSION};
 use holdfast_lab::vendor_profiles::VendorProfile;
 use ipnet::Ipv4Net;
 
@@ -164,8 +164,7 @@ impl SimulationParams {
     fn with_upgrade(self) -> Self {
         let first_version = match SimRng::new(self.seed, 15).below(8) {
             _ if self.bug.is_some() => None,
-            0 if !(self.vrfs || self.billing || self.backup_lines) => Some(AUTOMATIC_VERSION_MAX),
-            0 | 1 => Some(COMMAND_VERSION - 1),
+            0 | 1 => Some(MINIMUM_VERSION),
             _ => None,
         };
         Self { first_version, ..self }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION, GAP_COPIES_FROM};
+use holdfast_cluster::limits::{COMMAND_VERSION, MINIMUM_VERSION};
 use holdfast_cluster::records::{SessionRow, SessionState, TunnelState};
 use holdfast_cluster::{AddressRefusal, Refusal};
 use holdfast_cluster::{Effect, Timers};
@@ -191,9 +191,8 @@ fn changes_of_the_owner_do_not_delay_the_skip_after_the_survivor_has_died() {
 }
 
 #[test]
-fn restarts_of_a_tunnel_do_not_delay_the_skip_before_an_upgrade_is_finalized() -> Outcome {
+fn restarts_of_a_tunnel_do_not_delay_the_skip() -> Outcome {
     let mut script = ride_through_in(SimulationParams {
-        first_version: Some(GAP_COPIES_FROM - 1),
         fault_phase: ms(100_000_000),
         panics_and_coa: false,
         ..plain(None)
@@ -212,7 +211,6 @@ fn restarts_of_a_tunnel_do_not_delay_the_skip_before_an_upgrade_is_finalized() -
         script.wait(50)?;
         due.into_iter().for_each(|tunnel| script.world.panic_tunnel(tunnel));
     }
-    assert_eq!(script.world.furthest_table().map(|table| table.version()), Some(GAP_COPIES_FROM - 1));
     assert!(
         [Counter::TunnelActorRestarts, Counter::TunnelsResynchronized].iter().all(|it| script
             .world
@@ -369,10 +367,9 @@ fn a_promoted_node_keeps_the_sessions_of_its_pair() -> Outcome {
 
 #[test]
 fn a_seed_finalizes_an_upgrade() -> Outcome {
-    let first_version = Some(AUTOMATIC_VERSION_MAX);
+    let first_version = Some(MINIMUM_VERSION);
     let mut script = Script::start(SimulationParams {
         first_version,
-        vrfs: false,
         fault_phase: ms(40_000),
         panics_and_coa: false,
         ..plain(None)

@@ -16,7 +16,7 @@ use super::immutable_attributes::{is_constant, is_repeatable};
 use super::session_match::is_identification_attribute;
 use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::classification::{ClassifiedAttribute, items};
-use crate::radius::quota::{self, QuotaCollector};
+use crate::radius::quota::QuotaCollector;
 use crate::radius::rates_and_filters::{self, AttributeContext, RequestedRatesAndFilters};
 use crate::radius::reply::{interim_interval, merge_expiry, merge_timeout};
 use crate::radius::vrf_names;
@@ -138,7 +138,6 @@ fn collect_results<'a>(
         item,
     };
     let items = items(packet).into_iter().filter(|item| !changes_nothing(item));
-    let items = items.map(|item| quota::if_available(item, context.stores_quotas));
     items.enumerate().map(finding).collect()
 }
 

@@ -11,7 +11,6 @@ use super::attribute_results::{AttributeResult, Outcome};
 use super::classification::ClassifiedAttribute;
 use super::unsupported;
 
-const NOT_FINALIZED: &str = "quotas are unavailable until the upgrade is finalized";
 const WITHOUT_LIMIT: &str = "has no effect without Session-Octets-Limit";
 
 /// Collects the quota attributes of one packet.
@@ -91,18 +90,6 @@ impl QuotaCollector {
         }
         Outcome::Applied
     }
-}
-
-/// Turns a quota attribute into an unsupported one, unless a quota `is_available`.
-pub(crate) fn if_available(mut item: ClassifiedAttribute<'_>, is_available: bool) -> ClassifiedAttribute<'_> {
-    if let (Action::Quota(kind), false) = (item.action, is_available) {
-        item.effect = NOT_FINALIZED;
-        item.action = match kind {
-            QuotaAttribute::SessionDirection => Action::Harmless,
-            _ => Action::Unsupported(UnsupportedRestriction::Quota),
-        };
-    }
-    item
 }
 
 /// Whether the attribute is a data volume in a format that Holdfast does not read.

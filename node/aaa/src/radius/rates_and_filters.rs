@@ -32,8 +32,6 @@ pub struct AttributeContext<'c> {
     pub settings: &'c AttributeSettings,
     /// The current time and time zone, for expiry dates.
     pub time: WallTime,
-    /// Whether the version of the session table can store quotas.
-    pub stores_quotas: bool,
 }
 
 /// A configuration without policies, filters or overrides of the attribute table.
@@ -41,7 +39,7 @@ impl Default for AttributeContext<'_> {
     fn default() -> Self {
         static EMPTY: LazyLock<(Policies, AttributeSettings)> = LazyLock::new(Default::default);
         let (policies, settings) = &*EMPTY;
-        Self { policies, settings, time: WallTime::default(), stores_quotas: true }
+        Self { policies, settings, time: WallTime::default() }
     }
 }
 

@@ -124,7 +124,7 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
             (_, settings) if settings.ignores(&item.name) => Outcome::IgnoredOnPurpose,
             _ => Outcome::Applied,
         },
-        item: quota::if_available(item, request.context.stores_quotas),
+        item,
     };
     let mut findings: Vec<AttributeResult<'a>> = items(packet).into_iter().map(finding).collect();
     let mut profile = SubscriberProfile {
@@ -154,9 +154,7 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
             (Action::Tunnel(_), _) => Outcome::Applied,
             (Action::Quota(kind), None) => volume.take(item, kind),
             // A quota also applies to a switched session, so it is not left to the next LNS.
-            (Action::Unsupported(kind), None)
-                if request.context.stores_quotas && quota::is_unreadable(item) =>
-            {
+            (Action::Unsupported(kind), None) if quota::is_unreadable(item) => {
                 unsupported::outcome(item, kind)
             }
             (

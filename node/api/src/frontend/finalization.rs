@@ -9,9 +9,8 @@ use super::why_summary::LocalTimeFormatter;
 /// Returns one sentence each for the state, the deadline and the features that need finalization.
 pub fn lines(pending: &PendingFinalization, clock: LocalTimeFormatter) -> Vec<String> {
     let features = pending.waiting_features.join(", ");
-    if pending.is_new_cluster() {
-        let state = format!("the new cluster waits until every member has started: {}", pending.reason);
-        return vec![state, format!("unavailable until then: {features}")];
+    if pending.is_new_cluster {
+        return vec![format!("the new cluster waits until every member has started: {}", pending.reason)];
     }
     let state = format!(
         "not finalized, so a rollback is possible; \"holdfast cluster finalize\" raises the table version from {} to {}",

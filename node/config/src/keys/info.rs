@@ -19,8 +19,7 @@ pub(crate) struct KeyInfo {
     pub is_per_node: bool,
     /// A key without this counts as a secret, and fails a test.
     pub disclosure: Option<Disclosure>,
-    /// The session table's format version in the first release that has the key; 0 if the key already existed
-    /// at commit 05707f7.
+    /// The session table's format version in the first release that has the key; 0 if release 0.4.0 has it.
     pub since: u32,
     /// The key that precedes this one in the "valid keys" list of an unknown-key error. `None` keeps the
     /// order of declaration.

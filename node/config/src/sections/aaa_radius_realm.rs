@@ -65,7 +65,7 @@ section! {
             .formatted_with(|name| name.as_deref().unwrap_or("none").to_owned()).public(),
         /// The `[[policy]]` whose rate limits and filters restrict a session that has used up its
         /// [quota](business-lines.md#quotas).
-        quota_policy: Option<String> = name::<253>().example("fibre").optional("the session ends").since(14)
+        quota_policy: Option<String> = name::<253>().example("fibre").optional("the session ends")
             .formatted_with(|name| name.as_deref().unwrap_or("none").to_owned()).public(),
         /// Exceptions to the table of RADIUS attributes.
         attributes: AttributeSettings = AttributeSettings::keys(),
@@ -121,10 +121,10 @@ section! {
         dead_time: Duration = duration(SECOND..=HOUR).default("30s").public(),
         /// An account in the subscribers' database, with which each node logs in every 5 s by PAP. [Unverified
         /// sessions](radius.md#unverified-sessions) need it.
-        test_user: Option<String> = name::<253>().example("lns-test").optional("none").since(17).personal(),
+        test_user: Option<String> = name::<253>().example("lns-test").optional("none").personal(),
         /// The password of `test_user`, at most 128 bytes.
         test_password: Option<Secret> = secret("test_password_file", "radius", "test account's password")
-            .example("a long random password").optional("none").since(17),
+            .example("a long random password").optional("none"),
         /// UDP, or TLS with its files.
         transport: Transport = combined(TransportKeys::keys(), transport),
     }
@@ -183,10 +183,10 @@ section! {
         /// RADIUS server groups for the users of this realm. `[]` selects the local users.
         radius: Vec<String> = list().example("default").default("").public(),
         /// The [VRF](vrfs.md) of this realm's users, unless RADIUS, a `[[user]]` or their own policy names one.
-        vrf: Option<String> = value().example("red").optional("none").since(15).public(),
+        vrf: Option<String> = value().example("red").optional("none").public(),
         /// The only VRFs that this realm's users can get. The default VRF is allowed only if the list has `"default"`.
         /// Without the list, a [reseller's server](radius.md#resellers-servers) can select only `vrf` and the default VRF.
-        allowed_vrfs: Option<Vec<String>> = list().example("red, default").optional("all, for your own servers").since(15).public(),
+        allowed_vrfs: Option<Vec<String>> = list().example("red, default").optional("all, for your own servers").public(),
     }
 }
 

@@ -17,15 +17,15 @@ section! {
             .default("10m").public(),
         /// Whether accounting reports the user name of the Access-Request, after `[login] default_realm` and
         /// `strip_realm`, instead of the name that the subscriber sent. It applies to new sessions.
-        authenticated_name: Option<bool> = value().optional("`true`").since(17)
+        authenticated_name: Option<bool> = value().optional("`true`")
             .public(),
         /// Whether a call that fails after its Access-Accept gets a Stop without a Start, so that the server
         /// releases the address that it has leased.
-        stop_failed_logins: Option<bool> = value().optional("`true`").since(17)
+        stop_failed_logins: Option<bool> = value().optional("`true`")
             .public(),
         /// Whether a Stop is sent a second time if a late Interim-Update could have overwritten it. The billing system
         /// must recognize the duplicate, as FreeRADIUS with SQL does.
-        repeat_stop: Option<bool> = value().optional("`true`").since(17)
+        repeat_stop: Option<bool> = value().optional("`true`")
             .public(),
     }
 }

@@ -40,9 +40,9 @@ section! {
         core_neighbours: Vec<IpAddr> = list().example("10.2.1.1").default("").restart().public().per_node(),
         /// The TCP MD5 password of the BGP sessions with `neighbours`.
         password: Option<Secret> = secret("password_file", "bgp", "BGP password").example("shared").optional("none")
-            .restart().since(15).per_node(),
+            .restart().per_node(),
         /// The [BGP communities](routers.md#communities) of subscribers' routes, as entries `TAG=COMMUNITY`.
-        communities: Vec<TagCommunity> = list().example("5=65001:100").default("").restart().since(16).public(),
+        communities: Vec<TagCommunity> = list().example("5=65001:100").default("").restart().public(),
         /// Interval between BFD packets. `"0s"` disables BFD.
         bfd_interval: Duration = duration(Duration::ZERO..=10 * SECOND).default("50ms").restart().public().per_node(),
         /// Number of lost BFD packets after which a router is declared down.

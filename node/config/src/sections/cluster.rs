@@ -53,7 +53,7 @@ section! {
         isolation_limit: Duration = seconds(60..=86_400).default(ISOLATION_LIMIT_S).restart().public(),
         /// Whether a node without a quorum [keeps established tunnels alive](failures.md#ride-through) until
         /// `isolation_limit`. Switch it off if the carrier has a backup LNS that should take the calls instead.
-        ride_through: bool = value().default(true).since(12),
+        ride_through: bool = value().default(true),
         /// The shortest [failure timeout](cluster.md#failure-timeout). The cluster uses the longest value
         /// that any member has configured or needs for its round-trip times.
         failure_timeout: Duration = duration(Timers::TIMEOUT_MIN..=Timers::TIMEOUT_MAX)
@@ -75,13 +75,13 @@ section! {
         /// witness, its tunnels move to other members; they move back when the key is `false` again.
         witness: bool = value().default(false),
         /// The default of this member's `[node] name`. After a change, that member needs a restart.
-        name: Option<String> = name::<64>().example("lns-1").optional("none").since(17).public().per_node(),
+        name: Option<String> = name::<64>().example("lns-1").optional("none").public().per_node(),
         /// The default of this member's `[anycast] neighbours`. After a change, that member needs a restart.
-        neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").since(17).public().per_node(),
+        neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").public().per_node(),
         /// The default of this member's `[anycast] lac_neighbours`. After a change, that member needs a restart.
-        lac_neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").since(17).public().per_node(),
+        lac_neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").public().per_node(),
         /// The default of this member's `[anycast] core_neighbours`. After a change, that member needs a restart.
-        core_neighbours: Vec<IpAddr> = list().example("10.2.1.1").default("").since(17).public().per_node(),
+        core_neighbours: Vec<IpAddr> = list().example("10.2.1.1").default("").public().per_node(),
     }
 }
 

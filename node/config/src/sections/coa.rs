@@ -71,7 +71,7 @@ section! {
         /// The secret that `secret` replaces. Holdfast accepts both, so that you can
         /// [change the secret](changes.md#coa-secrets).
         previous_secret: Option<Secret> = secret("previous_secret_file", "coa", "previous shared secret")
-            .example("old").optional("none").since(17),
+            .example("old").optional("none"),
     }
 }
 

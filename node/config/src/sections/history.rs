@@ -15,9 +15,9 @@ section! {
         megabytes: u64 = number(32..=1_048_576).default(1024).public().per_node(),
         /// How many days the [timeline](monitoring.md#timeline) keeps events, the session count and the traffic. 0
         /// disables it.
-        timeline_days: u32 = number(0..=400).example("90").unset("30, or 0 if `days` is 0", 30).since(13).public(),
+        timeline_days: u32 = number(0..=400).example("90").unset("30, or 0 if `days` is 0", 30).public(),
         /// Maximum size of the timeline in the data directory, in MiB. The node also keeps it in memory.
-        timeline_megabytes: u64 = number(1..=256).default(32).since(13).public().per_node(),
+        timeline_megabytes: u64 = number(1..=256).default(32).public().per_node(),
         /// Whether `holdfast trace --packets` may show the [subscriber data
         /// packets](support.md#capturing-a-subscribers-packets) that pass through this node.
         trace_packets: bool = value().default(false),

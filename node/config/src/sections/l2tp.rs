@@ -23,10 +23,10 @@ section! {
         max_retransmits: u32 = number(1..=20).default(5).public(),
         /// How long Holdfast keeps retransmitting, regardless of `max_retransmits`, while the tunnel's data still
         /// arrives, as during a LAC's [in-service upgrade](carrier.md#timers-and-failover). `"0s"` disables this.
-        stall_timeout: Duration = duration(Duration::ZERO..=HOUR).default("10m").since(17).public(),
+        stall_timeout: Duration = duration(Duration::ZERO..=HOUR).default("10m").public(),
         /// Whether a CDN may tell the LAC to try another LNS when RADIUS or the next LNS is unavailable. A Cisco LAC
         /// then [avoids Holdfast](carrier.md#vendors) for all realms.
-        try_another_lns: bool = value().default(false).since(17).public(),
+        try_another_lns: bool = value().default(false).public(),
         /// Time allowed for a tunnel to become established. While SCCRQs are queued (see `half_open`), a
         /// half-open tunnel is closed after only 2 seconds without a reply.
         setup_timeout: Duration = duration(SECOND..=5 * MINUTE).default("10s").public(),

@@ -52,12 +52,12 @@ section! {
         fixed_blocks: Vec<IpNet> = list().example("198.18.0.0/16, 2001:db8:8000::/33").default("").public(),
         /// Which [netmasks](routers.md#netmasks) from RADIUS (Framed-IP-Netmask) route their network
         /// to the subscriber. `narrow` means /28 to /31. Framed-Route is not affected.
-        netmask_routes: Option<NetmaskRoutes> = value().optional("`\"narrow\"`").since(13),
+        netmask_routes: Option<NetmaskRoutes> = value().optional("`\"narrow\"`"),
         /// Maximum number of [unverified sessions](radius.md#unverified-sessions) in the cluster.
-        max_unverified: usize = number(1..=10_000_000).default(100_000).since(17).public(),
+        max_unverified: usize = number(1..=10_000_000).default(100_000).public(),
         /// How many of the unverified sessions can come from rejected logins. With an `outage_policy`, they get at most half of
         /// `max_unverified` and of its `unverified_pool`.
-        max_rejected: usize = number(1..=10_000_000).default(10_000).since(17).public(),
+        max_rejected: usize = number(1..=10_000_000).default(10_000).public(),
     }
 }
 

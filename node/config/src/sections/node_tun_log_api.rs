@@ -51,7 +51,7 @@ section! {
         /// How long all members must have run a new release before the upgrade is
         /// [finalized](upgrade.md#finalize) automatically, which rules out a rollback: 1s to 365d, or `never`.
         /// Changing the value restarts the countdown.
-        auto_finalize: AutoFinalize = value().example("36h").example("never").default("7d").since(12)
+        auto_finalize: AutoFinalize = value().example("36h").example("never").default("7d")
             .public().per_node(),
     }
 }

@@ -28,7 +28,7 @@ section! {
         /// Name of the policy. It must be unique among policies and filters.
         name: String = name::<253>().example("fibre-100").required().public(),
         /// The [VRF](vrfs.md) of the sessions that log in with this policy.
-        vrf: Option<String> = value().example("red").optional("none").since(15).listed_after("metric").public(),
+        vrf: Option<String> = value().example("red").optional("none").listed_after("metric").public(),
         /// Upload rate limit (from the subscriber), 1k to 400G bit/s.
         rate_up: u64 = converted(|rate: Rate| rate.0).example("40M").unset("unlimited", 0).public(),
         /// Download rate limit (to the subscriber), 1k to 400G bit/s.
@@ -60,10 +60,10 @@ section! {
         /// and prefixes. With `"bond"`, lines with the same metric also [share the
         /// downloads](business-lines.md#bonding), and `"bond-flows"` always keeps each flow on one line. Each line
         /// needs the setting at its login.
-        multi_line: MultiLineMode = value().default("off").since(14),
+        multi_line: MultiLineMode = value().default("off"),
         /// With `multi_line`: the working line with the lowest metric gets the downloads. The value is also added to
         /// the metrics of the line's routes.
-        metric: u32 = number(0..=65_535).default(0).since(14).public(),
+        metric: u32 = number(0..=65_535).default(0).public(),
         /// The sessions' share of a full `[[aggregate]]`, relative to other sessions. A reload applies it to
         /// existing sessions.
         weight: u8 = number(1..=u8::MAX).default(1).public(),

@@ -32,7 +32,7 @@ section! {
         /// addresses. `false`: assign them last.
         skip_0_and_255: bool = value().default(false),
         /// The [VRF](vrfs.md) whose subscribers use this pool. Pools of different VRFs may overlap.
-        vrf: Option<String> = value().example("red").optional("the default VRF").since(15).public(),
+        vrf: Option<String> = value().example("red").optional("the default VRF").public(),
         /// The IPv6 prefixes of the pool.
         ipv6: PrefixPoolConfig = PrefixPoolConfig::keys(),
     }

@@ -18,13 +18,13 @@ section! {
     pub struct UnverifiedConfig {
         /// The `[[policy]]` of the [unverified sessions](radius.md#unverified-sessions) that any name and password gets
         /// while RADIUS is down.
-        outage_policy: Option<String> = name::<253>().example("limited").optional("logins fail").since(17).public(),
+        outage_policy: Option<String> = name::<253>().example("limited").optional("logins fail").public(),
         /// The `[[policy]]` of the unverified sessions that rejected logins get. It must have a filter.
-        reject_policy: Option<String> = name::<253>().example("limited").optional("logins fail").since(17).public(),
+        reject_policy: Option<String> = name::<253>().example("limited").optional("logins fail").public(),
         /// The realms that can get unverified sessions, at most 1,024. `""` stands for the names without a realm.
-        realms: Vec<String> = list().named("unverified_realms").example("isp.example").default("").since(17).public(),
+        realms: Vec<String> = list().named("unverified_realms").example("isp.example").default("").public(),
         /// The `[[pool]]` with the addresses and prefixes of unverified sessions. It must serve no other sessions.
-        pool: Option<String> = name::<64>().named("unverified_pool").example("unverified").optional("none").since(17)
+        pool: Option<String> = name::<64>().named("unverified_pool").example("unverified").optional("none")
             .public(),
     }
 }

@@ -28,17 +28,17 @@ section! {
         /// The `[[policy]]` for this user's sessions.
         policy: Option<String> = value().example("fibre").optional("none").public(),
         /// The [VRF](vrfs.md) of this user's sessions.
-        vrf: Option<String> = value().example("red").optional("as in the policy or the realm").since(15).public(),
+        vrf: Option<String> = value().example("red").optional("as in the policy or the realm").public(),
         /// Users with the same line group are [lines of one customer](business-lines.md#backup-lines), and may have the
         /// same fixed address and prefixes. Their policies need `multi_line`.
-        line_group: Option<String> = name::<253>().example("acme").optional("the user's own sessions").since(14)
+        line_group: Option<String> = name::<253>().example("acme").optional("the user's own sessions")
             .personal(),
         /// Networks routed to this user, at most 64, each optionally followed by a space and a metric
         /// (default 1). If two sessions have the same network, the session with the lower metric gets the
         /// traffic.
         routes: Vec<Route> = list().example("203.0.113.16/28 1").default("").personal(),
         /// The tag of all `routes`, which selects their [BGP communities](routers.md#communities).
-        route_tag: Option<u32> = number(1..=TAG_MAX).optional("none").since(16).public(),
+        route_tag: Option<u32> = number(1..=TAG_MAX).optional("none").public(),
         /// Whether this user's sessions are encrypted with [MPPE](ipsec.md#mppe). Overrides `[[lac]] mppe`.
         mppe: Option<Mppe> = value().optional("as in `[[lac]]`"),
         /// Whether the user gets IPv4.

@@ -31,37 +31,35 @@ section! {
     /// `[[vrf]]`: a private network on a Linux VRF device.
     pub struct VrfConfig {
         /// The unique name by which pools, policies, users, realms and RADIUS select the VRF.
-        name: String = name::<64>().example("acme").required().since(15).public(),
+        name: String = name::<64>().example("acme").required().public(),
         /// A unique number. It must be the same on all members, and cannot change while the VRF has sessions.
-        id: u16 = number(1..=VRF_ID_MAX).example("1").required().since(15).public(),
+        id: u16 = number(1..=VRF_ID_MAX).example("1").required().public(),
         /// The Linux VRF device.
-        device: String = name::<INTERFACE_NAME_MAX>().example("vrf-red").unset("the VRF's name", String::new())
-            .since(15).public().per_node(),
+        device: String = name::<INTERFACE_NAME_MAX>().example("vrf-red").unset("the VRF's name", String::new()).public().per_node(),
         /// The routing table of that device.
-        table: u32 = number(1..=ANNOUNCED_TABLES_FROM).example("10").unset("10000 plus `id`", 0).since(15)
+        table: u32 = number(1..=ANNOUNCED_TABLES_FROM).example("10").unset("10000 plus `id`", 0)
             .public().per_node(),
         /// Holdfast's own IPv4 address in the sessions whose address is outside the VRF's pools.
-        gateway: Option<Ipv4Addr> = value().example("10.0.0.1").optional("that of the VRF's first pool").since(15)
+        gateway: Option<Ipv4Addr> = value().example("10.0.0.1").optional("that of the VRF's first pool")
             .public(),
         /// IPv4 DNS servers for the VRF's subscribers, at most two. `[ppp] dns` does not apply to them.
-        dns: Vec<Ipv4Addr> = list().example("10.0.9.53").default("").since(15).public(),
+        dns: Vec<Ipv4Addr> = list().example("10.0.9.53").default("").public(),
         /// IPv6 DNS servers for the VRF's subscribers, at most two.
-        dns6: Vec<Ipv6Addr> = list().example("fd00:9::53").default("").since(15).public(),
+        dns6: Vec<Ipv6Addr> = list().example("fd00:9::53").default("").public(),
         /// Blocks of fixed addresses that are routed and announced as a whole, like `[login] fixed_blocks`.
-        fixed_blocks: Vec<IpNet> = list().example("10.128.0.0/16").default("").since(15).public(),
+        fixed_blocks: Vec<IpNet> = list().example("10.128.0.0/16").default("").public(),
         /// Further networks in the VRF that its subscribers must not reach, like `[protect] networks`.
-        protected_networks: Vec<IpNet> = list().example("10.99.0.0/16").default("").since(15).public(),
+        protected_networks: Vec<IpNet> = list().example("10.99.0.0/16").default("").public(),
         /// Exceptions from that protection, like `[protect] open`.
-        open: Vec<Rule> = list().example("permit in tcp from any to 10.99.0.7 443").default("").since(15)
+        open: Vec<Rule> = list().example("permit in tcp from any to 10.99.0.7 443").default("")
             .personal_addresses(),
         /// The BGP neighbours inside the VRF. They need `[anycast]`, whose `local_as` and BFD timers apply.
-        neighbours: Vec<IpAddr> = list().example("10.255.0.1").default("").since(15).public().per_node(),
+        neighbours: Vec<IpAddr> = list().example("10.255.0.1").default("").public().per_node(),
         /// The AS number of those neighbours.
-        neighbour_as: Option<u32> = number(1..=u32::MAX - 1).example("65010").optional("as in `[anycast]`").since(15)
+        neighbour_as: Option<u32> = number(1..=u32::MAX - 1).example("65010").optional("as in `[anycast]`")
             .public().per_node(),
         /// The TCP MD5 password of the BGP sessions with those neighbours.
-        password: Option<Secret> = secret("password_file", "bgp", "BGP password").example("shared").optional("none")
-            .since(15).per_node(),
+        password: Option<Secret> = secret("password_file", "bgp", "BGP password").example("shared").optional("none").per_node(),
     }
 }
 

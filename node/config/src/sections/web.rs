@@ -51,7 +51,7 @@ section! {
         login_duration: Duration = duration(MINUTE..=720 * HOUR).default("12h").public(),
         /// Addresses or prefixes of [reverse proxies](console.md#reverse-proxy). `X-Forwarded-For` and
         /// `X-Forwarded-Proto` are ignored from any other address.
-        trusted_proxies: Vec<IpNet> = list().example("10.0.0.8").unset("none", Vec::new()).since(13).public(),
+        trusted_proxies: Vec<IpNet> = list().example("10.0.0.8").unset("none", Vec::new()).public(),
         /// Logins that a trusted proxy has checked.
         sso: SingleSignOn = SingleSignOn::keys(),
     }

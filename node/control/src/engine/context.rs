@@ -88,8 +88,6 @@ pub struct ShardContext {
     pub(super) pseudowires: RefCell<PseudowireDialState>,
     pub(super) ride_through: RefCell<QuorumLossState>,
     pub(super) accepted_logins: RefCell<AcceptedLogins>,
-    /// The table version at the last tick.
-    pub(super) table_version: Cell<u32>,
     /// When this node had a lease at a tick for the last time, as time since boot.
     leased_at: Cell<Duration>,
     outputs: RefCell<VecDeque<Output>>,
@@ -101,7 +99,6 @@ impl ShardContext {
     /// A shard without tunnels. Challenges and IDs are derived from `seed`, so it must be unpredictable.
     pub fn new(shared: Arc<ControlPlaneState>, index: usize, seed: Seed) -> Self {
         Self {
-            table_version: Cell::new(shared.table.published().version()),
             leased_at: Cell::default(),
             shared,
             index,

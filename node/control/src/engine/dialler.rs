@@ -27,7 +27,7 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 use parking_lot::MutexGuard;
 
-use super::{ControlPlaneState, ShardContext, accept, ipsec_admission, l2tpv3_settings};
+use super::{ControlPlaneState, ShardContext, accept, l2tpv3_settings};
 pub use dns::handle_lookup;
 pub(crate) use dns::{cached, resolve};
 pub(crate) use target::TargetLns;
@@ -122,9 +122,6 @@ fn open(
     let (shared, now) = (&shard.shared, shard.now());
     let config = shared.config.load();
     let mode = config.ipsec_mode_of_peer(&target.name);
-    if mode.is_some() && !ipsec_admission::is_supported(shared) {
-        return shared.metrics.count(Counter::IpsecRefused);
-    }
     // The reservation is released on return. The table thread counts the tunnel once its row exists, and rejects an ID
     // that is in use by then.
     let mut reservation = shared.directory.place();

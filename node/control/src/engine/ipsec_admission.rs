@@ -3,11 +3,10 @@
 
 use std::net::SocketAddr;
 
-use holdfast_cluster::limits::{EVEN_SHARES_FROM, IPSEC_FROM};
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_protocol::Group;
-use holdfast_runtime::table::forwarding::ipsec_transport_node::{HOLDER_GROUP, tiers};
+use holdfast_runtime::table::forwarding::ipsec_transport_node::HOLDER_GROUP;
 
 use super::ControlPlaneState;
 
@@ -17,8 +16,6 @@ pub(super) enum IpsecRefusalReason {
     /// The LAC's profile requires an IPsec mode that is not enforced for this tunnel's source and destination
     /// addresses.
     Unprotected,
-    /// A member of an older release would send the tunnel's packets in clear text.
-    OldMember,
     /// Another node announces the IPsec addresses.
     NotHolder,
 }
@@ -28,7 +25,7 @@ impl IpsecRefusalReason {
     pub(super) const fn stop_ccn_text(self) -> &'static str {
         match self {
             Self::Unprotected => "IPsec is required",
-            Self::OldMember | Self::NotHolder => "IPsec is temporarily unavailable",
+            Self::NotHolder => "IPsec is temporarily unavailable",
         }
     }
 
@@ -39,15 +36,9 @@ impl IpsecRefusalReason {
                 "its [[lac]] requires IPsec, but it did not dial one of the [ipsec] addresses, or an earlier \
                  [[lac]] sets another mode for its address"
             }
-            Self::OldMember => "IPsec needs session table version 10; upgrade all members",
             Self::NotHolder => "another node holds the [ipsec] addresses; check the routers' routes to them",
         }
     }
-}
-
-/// Whether all members enforce IPsec.
-pub(super) fn is_supported(shared: &ControlPlaneState) -> bool {
-    shared.table.published().version() >= IPSEC_FROM
 }
 
 /// Returns the IPsec mode of a LAC's new tunnel, or why the tunnel is refused. The packet threads have
@@ -64,7 +55,6 @@ pub(super) fn admit(
     let published = shared.table.published();
     match mode {
         _ if demanded.is_some() && demanded != mode => Err(IpsecRefusalReason::Unprotected),
-        Some(_) if !is_supported(shared) => Err(IpsecRefusalReason::OldMember),
         Some(Mode::Transport) if published.owner(HOLDER_GROUP) != published.me() => {
             Err(IpsecRefusalReason::NotHolder)
         }
@@ -81,15 +71,9 @@ pub(super) fn preferred_groups(
     match mode {
         // Use as few groups as possible. They must stay on the node that holds the IPsec addresses, so many
         // would unbalance the cluster.
-        Some(Mode::Transport)
-            if shared.cluster.is_some() && shared.table.published().version() >= EVEN_SHARES_FROM =>
-        {
+        Some(Mode::Transport) if shared.cluster.is_some() => {
             own.into_iter().map(|group| vec![group]).collect()
         }
-        Some(Mode::Transport) => {
-            let members: Vec<_> = shared.config.load().members.iter().map(|member| member.id).collect();
-            tiers(&own, &members)
-        }
-        Some(Mode::Routed) | None => vec![own],
+        _ => vec![own],
     }
 }

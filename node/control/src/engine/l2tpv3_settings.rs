@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use holdfast_cluster::Initiator;
-use holdfast_cluster::limits::L2TPV3_FROM;
 use holdfast_config::Config;
 use holdfast_lns::tunnel::V3Settings;
 use holdfast_protocol::TunnelId;
@@ -13,11 +12,6 @@ use holdfast_telemetry::throttled;
 
 use super::accept::protocol_secret;
 use super::{ControlPlaneState, ShardContext};
-
-/// Whether all members can take over an L2TPv3 tunnel.
-pub(super) fn is_supported(shared: &ControlPlaneState) -> bool {
-    shared.table.published().version() >= L2TPV3_FROM
-}
 
 /// Generates the router ID, ID suffix and nonce for a new control connection.
 pub(super) fn new_local_params(shard: &ShardContext, config: &Config) -> Local {

@@ -25,7 +25,7 @@ use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
 use super::dialler::{self, TargetLns};
 use super::sites::{is_responsible_for, runs_on_shard};
-use super::{ControlPlaneState, ShardContext, l2tpv3_settings};
+use super::{ControlPlaneState, ShardContext};
 pub(super) use circuit_settings::ConfiguredPseudowirePolicy;
 use circuit_settings::{circuit, lac_of, refusal};
 
@@ -80,9 +80,6 @@ pub fn blocking_reason(
     config: &Config,
     wire: &PseudowireConfig,
 ) -> Option<&'static str> {
-    if !l2tpv3_settings::is_supported(shared) {
-        return Some("a cluster member runs an older version that does not support L2TPv3");
-    }
     refusal(shared, config, wire).map(|why| why.text())
 }
 

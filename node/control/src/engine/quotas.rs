@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::limits::{MEMBERS_MAX, QUOTAS_FROM};
+use holdfast_cluster::limits::MEMBERS_MAX;
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::quota::{self, Usage};
 use holdfast_members::traffic::TrafficTotals;
@@ -26,11 +26,6 @@ pub struct QuotaCheck {
     pub to_report: Vec<String>,
     /// The time until the next check.
     pub pause: Duration,
-}
-
-/// Whether the version of the session table can store quotas.
-pub fn are_storable(shared: &ControlPlaneState) -> bool {
-    shared.table.published().version() >= QUOTAS_FROM
 }
 
 /// Checks all quotas once. A command that has no effect, for example without a quorum, is repeated by the next check.

@@ -122,7 +122,6 @@ impl ShardEngine {
         super::reloads::restart_keepalives(context, &mut self.config);
         sites::poll(context);
         pseudowires::poll(context);
-        tunnel::wake_after_finalization(context);
         while let Some((ids, check)) = context.setup_checks.borrow_mut().pop_due(now) {
             match check {
                 StuckSetupCheck::Radius(login) => {

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdfast_cluster::limits::{OUTGOING_CALLS_FROM, SITES_FROM};
 use holdfast_cluster::records::Site;
 use holdfast_config::SiteConfig;
 use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
@@ -120,7 +119,7 @@ fn group_of_name(name: &str) -> Group {
 fn dial_if_due(shard: &ShardContext, site: &SiteConfig, attempts: &mut SiteDialBackoff) {
     let shared = &shard.shared;
     let now = shard.now().monotonic;
-    if blocking_reason(shared, site).is_some() || is_called_by_peer(shared, site) {
+    if blocking_reason(shared).is_some() || is_called_by_peer(shared, site) {
         return;
     }
     let Some(targets) = targets(shard, site) else {
@@ -182,17 +181,8 @@ fn next_endpoint(all: &[SocketAddr], last: Option<SocketAddr>) -> Option<SocketA
     all.get(next).copied()
 }
 
-/// Returns why the cluster's version or this node's state prevents dialling the site.
-fn blocking_reason(shared: &ControlPlaneState, site: &SiteConfig) -> Option<&'static str> {
-    if shared.table.published().version() < SITES_FROM {
-        return Some("a cluster member runs an older version that does not support site-to-site tunnels");
-    }
-    if site.call_number.is_some() && shared.table.published().version() < OUTGOING_CALLS_FROM {
-        return Some("a cluster member runs an older version that does not support outgoing calls");
-    }
-    if site.v3().is_some() && !super::l2tpv3_settings::is_supported(shared) {
-        return Some("a cluster member runs an older version that does not support L2TPv3");
-    }
+/// Returns why this node's state prevents dialling a site.
+fn blocking_reason(shared: &ControlPlaneState) -> Option<&'static str> {
     let is_closed = shared.all_calls_refused().next().is_some();
     is_closed.then_some("this node does not accept calls; see \"holdfast status\"")
 }
@@ -208,10 +198,10 @@ pub fn why_not_dialled(
             return Some(format!("no LAC of [[lac]] {lac} has a tunnel and announces Bearer Capabilities"));
         };
         let refused = || shared.calls_refused(tunnel, lac).map(|why| why.text());
-        return blocking_reason(shared, site).or_else(refused).map(str::to_owned);
+        return blocking_reason(shared).or_else(refused).map(str::to_owned);
     }
     shared.table.published().own_epoch(group_of_name(&site.name))?;
-    blocking_reason(shared, site).map(str::to_owned).or_else(|| unresolved(shared, site))
+    blocking_reason(shared).map(str::to_owned).or_else(|| unresolved(shared, site))
 }
 
 /// Closes the tunnel if it belongs to this shard and is not being closed already.

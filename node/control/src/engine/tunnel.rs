@@ -17,16 +17,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::{self, ChangeTunnel, ExtensionChange, RemoveTunnel};
-use holdfast_cluster::limits::{GAP_COPIES_FROM, NAS_ATTRIBUTES_FROM, UNANSWERED_CALLS_FROM};
 use holdfast_cluster::records::{Caller, NasAttributes, Reason, TunnelState, Why};
 use holdfast_cluster::{Generation, Initiator, Refusal};
 use holdfast_dataplane::SharedTunnelState;
 use holdfast_io::inbound::SETUP_MESSAGE_MAX_AGE;
 use holdfast_lns::reason::{self, SessionEndCause};
 use holdfast_lns::ride_through::liveness_audit::SessionLivenessAudit;
-use holdfast_lns::tunnel::{
-    Command, SessionRequest, Tunnel, UnstoredGapCopies, avoid_lockout, has_pending_change,
-};
+use holdfast_lns::tunnel::{Command, SessionRequest, Tunnel, avoid_lockout, has_pending_change};
 use holdfast_lns::{Now, terminate_cause};
 use holdfast_members::pending_handovers::BusyTunnelGuard;
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -123,7 +120,6 @@ pub struct TunnelEngine {
     /// The tunnel's subscribers are being sent Terminate-Requests.
     closing: bool,
     audit: Option<Box<SessionLivenessAudit>>,
-    gap_copies: UnstoredGapCopies,
     /// The end of the last cluster outage after which this actor has checked that its subscribers are still
     /// there (the audit). It is on the replicated clock of [`Now::elapsed_ms`].
     outage_ms: u64,
@@ -147,15 +143,6 @@ pub(super) fn start_due(shard: &ShardContext) {
     let due = shard.restores.borrow_mut().take_due();
     for (id, image) in due {
         shard.send_to_tunnel(id, TunnelInput::Restore(image));
-    }
-}
-
-/// Wakes all tunnels when the table version has risen, so that quiet ones store their new state too.
-pub(super) fn wake_after_finalization(shard: &ShardContext) {
-    let version = shard.shared.table.published().version();
-    if shard.table_version.replace(version) < version {
-        let now = Some(shard.now().monotonic);
-        shard.tunnels.borrow().iter().for_each(|id| shard.set_timer(TimerKey::Tunnel(*id), now));
     }
 }
 
@@ -214,7 +201,6 @@ impl TunnelEngine {
             unread: Vec::new(),
             closing: false,
             audit: None,
-            gap_copies: UnstoredGapCopies::default(),
             outage_ms: 0,
             core: None,
             generation: None,
@@ -307,9 +293,7 @@ impl TunnelEngine {
             }
             core.hold_calls(holds_calls);
             core.set_admission(overload::admission(&self.shard));
-            if self.shard.shared.table.published().version() >= UNANSWERED_CALLS_FROM {
-                core.list_unanswered_calls_in_row(now);
-            }
+            core.list_unanswered_calls_in_row(now);
             core.set_nas_attributes(self.nas_attributes());
             core.set_max_sessions(max_sessions);
             core.set_table_took(self.shard.commit_time.get());
@@ -347,12 +331,10 @@ impl TunnelEngine {
         self.shard.set_timer(TimerKey::Tunnel(self.id), deadline.into_iter().chain(audit).min());
     }
 
-    /// The attributes to store for new calls; `None` without RADIUS, or if the table cannot store them yet.
+    /// The attributes to store for new calls; `None` without RADIUS.
     fn nas_attributes(&self) -> Option<Arc<NasAttributes>> {
         let (shared, config) = (&self.shard.shared, self.shard.shared.config.load());
-        let is_stored =
-            !config.radius.is_empty() && shared.table.published().version() >= NAS_ATTRIBUTES_FROM;
-        is_stored.then(|| shared.directory.nas().configured(&config))
+        (!config.radius.is_empty()).then(|| shared.directory.nas().configured(&config))
     }
 
     fn v3_settings(&self) -> Option<holdfast_lns::tunnel::V3Settings> {
@@ -368,23 +350,16 @@ impl TunnelEngine {
     fn on_datagram(&mut self, from: Option<SocketAddr>, datagram: &[u8]) {
         self.trace(true, datagram);
         self.skip_discarded();
-        let stores_copies = self.shard.shared.table.published().version() >= GAP_COPIES_FROM;
         let (from, doubt) = (from.unwrap_or(self.peer), self.doubt_period());
         let is_recovered = self.shard.shared.table.published().is_recovered();
-        let mut copies = self.gap_copies;
         self.run(|core, now| {
             core.set_doubt(doubt);
-            match stores_copies {
-                true => core.count_gap_copies_in_row(now),
-                false => copies.restore(core, now),
-            }
+            core.count_gap_copies_in_row(now);
             if is_recovered {
                 core.catch_up(now, datagram);
             }
             core.handle_input_from(now, from, datagram);
-            copies = UnstoredGapCopies::of(core, now);
         });
-        self.gap_copies = copies;
     }
 
     fn on_panic(&mut self) {

@@ -1,6 +1,8 @@
 //! Finalizes an upgrade: raises the session table's format version beyond the one that the previous release
 //! can read, on an operator's command or when `[node] auto_finalize` has passed.
 //!
+//! A new cluster has nothing to roll back to, and is raised as soon as every member has started.
+//!
 //! Every member is queried first (a survey). The member's version as recorded in Raft is not enough, because
 //! the member may since have been stopped for a rollback.
 
@@ -14,10 +16,7 @@ use std::time::Duration;
 
 use holdfast_api::{ApiError, ErrorCode, EventKind, Finalized, PendingFinalization};
 use holdfast_cluster::commands::Raise;
-use holdfast_cluster::limits::{
-    AUTOMATIC_VERSION_MAX, COMMAND_VERSION, EXPIRY_FROM, MULTI_LINE_FROM, NAS_ATTRIBUTES_FROM, QUOTAS_FROM,
-    RIDE_THROUGH_FROM, ROUTE_TAGS_FROM, UNVERIFIED_FROM, VRFS_FROM,
-};
+use holdfast_cluster::limits::{COMMAND_VERSION, MINIMUM_VERSION};
 use holdfast_cluster::replica::{Replica, VersionCeiling};
 use holdfast_cluster::{ApplyResult, NodeId};
 use holdfast_config::Config;
@@ -35,17 +34,17 @@ use self::stored::StoredCountdown;
 use super::member_rpc::{MemberRequest, MemberRpc};
 use crate::NodeBackend;
 
-/// The features that become available with a finalization, each with the table version that it needs.
-const FEATURES: [(&str, u32); 9] = [
-    ("ride-through", RIDE_THROUGH_FROM),
-    ("backup-lines", MULTI_LINE_FROM),
-    ("bonding", MULTI_LINE_FROM),
-    ("quotas", QUOTAS_FROM),
-    ("vrfs", VRFS_FROM),
-    ("route-tags", ROUTE_TAGS_FROM),
-    ("unverified-sessions", UNVERIFIED_FROM),
-    ("stored-expiry-dates", EXPIRY_FROM),
-    ("stored-nas-attributes", NAS_ATTRIBUTES_FROM),
+/// The labels of the metric `finalization_waiting`. No feature of this release waits for a finalization.
+const FEATURES: [&str; 9] = [
+    "ride-through",
+    "backup-lines",
+    "bonding",
+    "quotas",
+    "vrfs",
+    "route-tags",
+    "unverified-sessions",
+    "stored-expiry-dates",
+    "stored-nas-attributes",
 ];
 
 /// How often each member asks the others while a finalization is pending.
@@ -85,8 +84,8 @@ impl UpgradeFinalizer {
             stored.is_founder = true;
         }
         replica.set_version_ceiling(match stored.is_founder {
-            true => VersionCeiling::AfterFirstRaise(AUTOMATIC_VERSION_MAX),
-            false => VersionCeiling::At(AUTOMATIC_VERSION_MAX),
+            true => VersionCeiling::AfterFirstRaise(MINIMUM_VERSION),
+            false => VersionCeiling::At(MINIMUM_VERSION),
         });
         Self { state: Mutex::new(FinalizerState { stored, last_survey: None }), members: OnceLock::new() }
     }
@@ -103,19 +102,17 @@ impl UpgradeFinalizer {
             survey(&all).await.map_err(|blocker| refusal(ErrorCode::Unavailable, blocker.to_string()))?;
             raise_table_version(&all.backend, "operator").await?;
         }
-        Ok(Finalized {
-            previous_version,
-            table_version: COMMAND_VERSION,
-            features: features_after(previous_version),
-        })
+        Ok(Finalized { previous_version, table_version: COMMAND_VERSION, features: Vec::new() })
     }
 
     /// This node's answer in a survey.
     pub(crate) async fn report(&self, shared: &NodeHandles) -> FinalizationReadiness {
         let blocker = own_obstacle(shared).await;
+        let stored = self.state().stored;
         FinalizationReadiness {
             version: COMMAND_VERSION,
-            remaining: self.state().stored.countdown.remaining(shared.config.load().node.auto_finalize.0),
+            is_founder: stored.is_founder,
+            remaining: stored.countdown.remaining(shared.config.load().node.auto_finalize.0),
             obstacle: blocker,
         }
     }
@@ -138,7 +135,8 @@ impl UpgradeFinalizer {
             remaining_seconds,
             deadline_unix_s: remaining_seconds.map(|time| clock::unix().as_secs().saturating_add(time)),
             reason: remaining.err().unwrap_or_default(),
-            waiting_features: features_after(table_version),
+            waiting_features: Vec::new(),
+            is_new_cluster: self.state().stored.is_founder,
         })
     }
 
@@ -149,10 +147,9 @@ impl UpgradeFinalizer {
         let pending = pending.unwrap_or_default();
         let help = "When the upgrade is finalized automatically, in Unix seconds; 0 if there is no deadline.";
         out.gauge("finalization_deadline_timestamp_seconds", help, &[], pending.deadline_unix_s.unwrap_or(0));
-        for (name, _) in FEATURES {
+        for name in FEATURES {
             let help = "1 while this feature waits for the finalization of an upgrade.";
-            let waits = pending.waiting_features.iter().any(|feature| feature == name);
-            out.gauge("finalization_waiting", help, &[("feature", name)], u8::from(waits));
+            out.gauge("finalization_waiting", help, &[("feature", name)], 0);
         }
     }
 
@@ -195,7 +192,7 @@ pub(crate) async fn run_countdown(all: Arc<MemberRpc>) {
             state.last_survey = Some(survey);
             state.stored
         };
-        if stored.countdown.needs_saving(&written.countdown) {
+        if stored.countdown.needs_saving(&written.countdown) || stored.is_founder != written.is_founder {
             written = stored;
             let _ = write(written).await;
         }
@@ -215,6 +212,11 @@ async fn survey(all: &Arc<MemberRpc>) -> FinalizationPollResult {
     let mut answers = asking.join_all().await;
     let added_meanwhile = group().filter(|node| !nodes.contains(node));
     answers.extend(added_meanwhile.map(|node| (node, Err(FinalizationBlocker::NoAnswer(node)))));
+    let is_from_an_upgrade = |(_, answer): &(_, Result<FinalizationReadiness, _>)| match answer {
+        Ok(report) => !report.is_founder,
+        Err(blocker) => matches!(blocker, FinalizationBlocker::OlderRelease(_)),
+    };
+    all.backend.process.finalization.state().stored.is_founder &= !answers.iter().any(is_from_an_upgrade);
     countdown::evaluate(answers)
 }
 
@@ -222,7 +224,7 @@ async fn query_member(
     all: Arc<MemberRpc>,
     node: NodeId,
 ) -> (NodeId, Result<FinalizationReadiness, FinalizationBlocker>) {
-    // An older release does not support this query, but sends its version when it connects.
+    // The Hello names an older release even while that member is starting and answers no query.
     let peers = all.backend.shared.members.as_ref().map(|members| members.peers().status());
     let peer = peers.into_iter().flatten().find(|peer| peer.member.id == node && peer.connected.is_some());
     if peer.and_then(|peer| peer.hello).is_some_and(|hello| hello.newest_version < COMMAND_VERSION) {
@@ -260,13 +262,11 @@ async fn raise_table_version(backend: &NodeBackend, cause: &str) -> Result<(), A
                     \"holdfast status\" on the leader shows the outcome";
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     };
+    if backend.process.finalization.state().stored.is_founder {
+        return Ok(());
+    }
     tracing::info!(version, cause, "finalized the upgrade; a rollback is no longer possible");
     let text = format!("the upgrade to table version {version} was finalized (cause: {cause})");
     backend.process.history.timeline().record(EventKind::Upgrade.event("finalized", text));
     Ok(())
-}
-
-fn features_after(version: u32) -> Vec<String> {
-    let waiting = FEATURES.iter().filter(|(_, from)| version < *from);
-    waiting.map(|(name, _)| (*name).to_owned()).collect()
 }

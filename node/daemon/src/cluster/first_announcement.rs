@@ -13,8 +13,6 @@ use super::member_rpc::{MemberRequest, MemberRpc};
 use crate::NodeBackend;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A member that supports this table version answers [`MemberRequest::AwaitsAnnouncement`] once it has started.
-const ANSWERS_FROM: u32 = 17;
 
 /// Whether this process has yet to be announced. Later faults are left to the rules of the restart lock.
 pub(crate) fn is_awaited(backend: &NodeBackend) -> bool {
@@ -40,8 +38,7 @@ pub(crate) async fn check_others(rpc: Option<Arc<MemberRpc>>) -> Result<(), ApiE
     };
     let mut others = members.peers().status();
     others.retain(|peer| {
-        let answers = peer.hello.as_ref().is_some_and(|hello| hello.newest_version >= ANSWERS_FROM);
-        answers && members.is_alive(peer.member.id) && members.group().contains(peer.member.id)
+        peer.hello.is_some() && members.is_alive(peer.member.id) && members.group().contains(peer.member.id)
     });
     let answers = rpc
         .ask_each::<bool>(others.into_iter().map(|peer| (peer.member.id, MemberRequest::AwaitsAnnouncement)));

@@ -6,7 +6,7 @@
 //! the owner and watches the table, and moves the groups itself if the owner is dead or too slow.
 
 pub(crate) mod failback_driver;
-mod when_stopping_or_unfit;
+mod when_stopping;
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -31,8 +31,7 @@ use tokio::time::{Instant, sleep};
 
 use super::add_and_remove;
 use super::drain_and_rebalance::{propose, shares};
-pub use when_stopping_or_unfit::hand_over_all_groups;
-pub(crate) use when_stopping_or_unfit::hand_over_while_unfit;
+pub use when_stopping::hand_over_all_groups;
 
 const TASK: Task = Task::essential("handovers");
 

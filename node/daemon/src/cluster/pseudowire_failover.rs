@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::limits::L2TPV3_FROM;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_members::{Members, trunk_reports};
@@ -30,7 +29,7 @@ pub(crate) async fn report(shared: Arc<NodeHandles>) {
         let Some(view) = circuits.trunks().filter(|view| !view.own.0.is_empty()) else {
             continue;
         };
-        let members = shared.members.as_deref().filter(|_| shared.table.published().version() >= L2TPV3_FROM);
+        let members = shared.members.as_deref();
         let state = (view.own.clone(), members.map(Members::alive));
         let is_full = now >= repeat_at || state != reported;
         let is_here = |status: &PseudowireState| {

@@ -27,13 +27,12 @@ use holdfast_aaa::radius::attribute_results::AttributeResult;
 use holdfast_aaa::radius::classification::ClassifiedAttribute;
 use holdfast_aaa::radius::rates_and_filters::AttributeContext;
 use holdfast_aaa::radius::request::NasIdentity;
-use holdfast_cluster::limits::SERVICE_SOURCES_FROM;
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_config::values::duration;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::login::ignored_attribute_log;
-use holdfast_control::engine::{quotas, session_commands};
+use holdfast_control::engine::session_commands;
 use holdfast_io::clock;
 use holdfast_io::coa_socket::{CoaSocket, Datagram};
 use holdfast_io::tasks::Task;
@@ -291,7 +290,6 @@ fn parse_requested_change<'r>(
         policies: &policies,
         settings: &config.aaa.attributes,
         time: shared.engine.wall_time(),
-        stores_quotas: quotas::are_storable(&shared.engine),
     };
     let reading = match request.is_disconnect() {
         true => change::parse_disconnect(&packet, context),
@@ -301,9 +299,7 @@ fn parse_requested_change<'r>(
     let mut change = reading.change?;
     let line = policies.line_settings(&change);
     let vrfs = RequestedVrfs::of(&reading.repeated, &change, &policies);
-    if shared.table.published().version() >= SERVICE_SOURCES_FROM {
-        change.sources = holdfast_aaa::policy::sources::of_change(&policies, &change);
-    }
+    change.sources = holdfast_aaa::policy::sources::of_change(&policies, &change);
     policies.complete_change(&mut change).map_err(|unknown| {
         ignored_attribute_log::count_unknown_name(&shared.engine, &unknown.0);
         NakReason::new(ErrorCause::InvalidAttributeValue, unknown.to_string())

@@ -12,7 +12,6 @@ mod tunnel_effects;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::watchers::unsupported_sections;
 use holdfast_aaa::radius::client::Settings;
 use holdfast_aaa::{Filters, LocalUsers, Policies};
 use holdfast_api::{ApiError, ErrorCode, EventKind, ReloadReport, TimelineEvent};
@@ -99,7 +98,6 @@ fn apply(backend: &NodeBackend, plan: Plan) -> Result<ReloadReport, String> {
             None => {}
         }
     }
-    unsupported_sections::warn(shared, &config);
     shared.ipsec.configure(&config);
     let config = Arc::new(config);
     shared.vrfs.configure(config.clone(), &shared.dataplane);

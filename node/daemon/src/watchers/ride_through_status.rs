@@ -20,7 +20,6 @@ pub(super) fn check(decider: &mut RideThroughDecider, common: &RuntimeHandles, h
     let (published, config) = (common.table.published(), common.config.load());
     let seen = RideThroughInputs {
         is_configured: config.cluster.as_ref().is_some_and(|cluster| cluster.ride_through),
-        table_version: published.version(),
         health,
         ..members.observe(published.me())
     };
@@ -85,7 +84,6 @@ fn describe(common: &RuntimeHandles) -> Option<Condition> {
 const fn cause(reason: NoRideThroughReason) -> &'static str {
     match reason {
         NoRideThroughReason::SwitchedOff => "[cluster] ride_through is false",
-        NoRideThroughReason::NotFinalized => "the last upgrade has not been finalized",
         NoRideThroughReason::Expired => {
             "the outage has lasted longer than [cluster] isolation_limit or two hours"
         }

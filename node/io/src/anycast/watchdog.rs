@@ -34,7 +34,7 @@ pub struct HeartbeatMessage {
 }
 
 impl HeartbeatMessage {
-    /// Maximum length of an encoded message.
+    /// Length of an encoded message.
     pub(super) const BYTES: usize = 5;
     /// The message that a daemon sends when it shuts down. No interface has index 0.
     pub(super) const SHUTDOWN: Self = Self::of(0);
@@ -44,15 +44,15 @@ impl HeartbeatMessage {
         Self { interface, is_indispensable: false }
     }
 
-    /// Encodes the message. A watch process of an earlier release reads only the first four bytes.
+    /// Encodes the message.
     pub(super) fn encode(self) -> [u8; Self::BYTES] {
         let [a, b, c, d] = self.interface.to_ne_bytes();
         [a, b, c, d, self.is_indispensable.into()]
     }
 
     pub(super) fn decode(message: &[u8]) -> Option<Self> {
-        let (interface, flag) = message.split_first_chunk()?;
-        Some(Self { interface: u32::from_ne_bytes(*interface), is_indispensable: flag.starts_with(&[1]) })
+        let &[a, b, c, d, flag] = message.first_chunk()?;
+        Some(Self { interface: u32::from_ne_bytes([a, b, c, d]), is_indispensable: flag == 1 })
     }
 }
 
@@ -261,7 +261,7 @@ mod tests {
     fn node_that_no_other_can_replace_has_a_longer_timeout() {
         let beat = HeartbeatMessage { interface: 7, is_indispensable: true };
         assert_eq!(HeartbeatMessage::decode(&beat.encode()), Some(beat));
-        assert_eq!(HeartbeatMessage::decode(&beat.encode()[..4]), Some(HeartbeatMessage::of(7)));
+        assert_eq!(HeartbeatMessage::decode(&beat.encode()[..4]), None);
         let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
         watch.handle_beat(ms(100), beat);
         assert_eq!(run(&mut watch, ms(9_000)), [(ms(3_100), Action::LinkDown)]);

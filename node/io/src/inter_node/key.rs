@@ -4,7 +4,7 @@
 //! members therefore derive the AES key from a datagram's lane and the upper bits of its number. This needs no
 //! message, so a lost datagram cannot disturb a rotation.
 
-use ring::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
+use ring::aead::{AES_256_GCM, LessSafeKey};
 use ring::hkdf::{HKDF_SHA256, Prk};
 
 use super::SenderThreadId;
@@ -18,39 +18,21 @@ pub(super) const DATAGRAMS_PER_KEY: u64 = 1 << 24;
 /// The key of one direction between two members.
 pub struct Key {
     pub(super) id: u64,
-    secret: Secret,
-}
-
-enum Secret {
-    Fixed(Box<LessSafeKey>),
-    Rotating(Box<Prk>),
+    secret: Box<Prk>,
 }
 
 impl Key {
-    /// Creates a key that never changes, as older releases expect. `id` is sent in clear text, so it must
-    /// reveal nothing about the key.
-    pub fn new(id: u64, key: &[u8; KEY_BYTES]) -> Self {
-        let key = UnboundKey::new(&AES_256_GCM, key).expect("the key has the cipher's length");
-        let secret = Secret::Fixed(Box::new(LessSafeKey::new(key)));
-        Self { id, secret }
-    }
-
-    /// Like [`Self::new`], with rotation. `secret` must be uniformly random (RFC 5869 §3.3).
-    pub fn rotating(id: u64, secret: &[u8; KEY_BYTES]) -> Self {
-        let secret = Secret::Rotating(Box::new(Prk::new_less_safe(HKDF_SHA256, secret)));
-        Self { id, secret }
+    /// `id` is sent in clear text, so it must reveal nothing about `secret`, which must be uniformly random (RFC 5869
+    /// §3.3).
+    pub fn new(id: u64, secret: &[u8; KEY_BYTES]) -> Self {
+        Self { id, secret: Box::new(Prk::new_less_safe(HKDF_SHA256, secret)) }
     }
 
     /// Returns the cipher for one datagram, without allocating.
     pub fn cipher(&self, lane: SenderThreadId, number: u64) -> LessSafeKey {
-        match &self.secret {
-            Secret::Fixed(key) => LessSafeKey::clone(key),
-            Secret::Rotating(secret) => {
-                let info: [&[u8]; 2] = [&lane.to_be_bytes(), &(number / DATAGRAMS_PER_KEY).to_be_bytes()];
-                let key = secret.expand(&info, &AES_256_GCM).expect("a key is short enough for HKDF");
-                LessSafeKey::new(key.into())
-            }
-        }
+        let info: [&[u8]; 2] = [&lane.to_be_bytes(), &(number / DATAGRAMS_PER_KEY).to_be_bytes()];
+        let key = self.secret.expand(&info, &AES_256_GCM).expect("a key is short enough for HKDF");
+        LessSafeKey::new(key.into())
     }
 }
 
@@ -82,7 +64,7 @@ impl CipherCache {
 mod tests {
     use std::collections::BTreeSet;
 
-    use ring::aead::{Aad, Nonce};
+    use ring::aead::{Aad, Nonce, UnboundKey};
 
     use super::*;
 
@@ -94,15 +76,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_rotating_key_changes_with_the_lane_and_the_number() {
+    fn key_changes_with_the_lane_and_the_number() {
         let mut cache = CipherCache::default();
         let mut distinct = |key: Key| {
             let datagrams =
                 [(0, 0), (0, DATAGRAMS_PER_KEY - 1), (0, DATAGRAMS_PER_KEY), (1, DATAGRAMS_PER_KEY), (0, 1)];
             BTreeSet::from(datagrams.map(|(lane, number)| tag(cache.get(&key, lane, number)))).len()
         };
-        assert_eq!(distinct(Key::rotating(1, &[1; KEY_BYTES])), 3);
-        assert_eq!(distinct(Key::new(2, &[1; KEY_BYTES])), 1);
+        assert_eq!(distinct(Key::new(1, &[1; KEY_BYTES])), 3);
     }
 
     #[test]
@@ -112,7 +93,10 @@ mod tests {
             30, 174, 214, 197, 130, 47, 155, 116, 145, 58, 103, 56, 12, 22, 217, 65, 93, 11, 53, 246, 9, 170,
             201, 186, 28, 113, 167, 246, 78, 82, 150, 127,
         ];
-        let derived = Key::rotating(1, &[1; KEY_BYTES]).cipher(3, 0x0200_0005);
-        assert_eq!(tag(&derived), tag(&Key::new(1, &expected).cipher(0, 0)));
+        let derived = Key::new(1, &[1; KEY_BYTES]).cipher(3, 0x0200_0005);
+        assert_eq!(
+            tag(&derived),
+            tag(&LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &expected).expect("32 bytes")))
+        );
     }
 }

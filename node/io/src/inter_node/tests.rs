@@ -36,7 +36,7 @@ impl LoopbackCluster {
         socket.bind(&any.into()).expect("a free port");
         socket.set_reuse_port(true).expect("SO_REUSEPORT is supported");
         let socket = UdpSocket::from(socket);
-        let key = Arc::new(wire::Key::rotating(9, &[4; wire::KEY_BYTES]));
+        let key = Arc::new(wire::Key::new(9, &[4; wire::KEY_BYTES]));
         let other = UdpSocket::bind(any).expect("a free port");
         let other_key = Arc::new(wire::Key::new(10, &[5; wire::KEY_BYTES]));
         let to_other = Destination::new(other.local_addr().expect("a bound socket"), other_key);

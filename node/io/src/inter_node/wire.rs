@@ -220,7 +220,7 @@ mod tests {
     use crate::inter_node::key::DATAGRAMS_PER_KEY;
 
     fn key() -> Key {
-        Key::rotating(7, &[1; KEY_BYTES])
+        Key::new(7, &[1; KEY_BYTES])
     }
 
     /// Encodes and encrypts `packets` into datagrams. Each packet's index is used as its tunnel ID. The key

@@ -7,7 +7,6 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use holdfast_cluster::limits::RIDE_THROUGH_FROM;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::reachability::{Extent, Reachability};
 
@@ -33,8 +32,6 @@ pub(crate) const UPSTREAM_ONLY_MAX: Duration = Duration::from_secs(30);
 pub struct RideThroughInputs {
     /// `[cluster] ride_through`.
     pub is_configured: bool,
-    /// The version of the session table.
-    pub table_version: u32,
     /// The end of this node's lease.
     pub lease_until: Duration,
     /// The cluster's current failure timeout.
@@ -84,9 +81,6 @@ pub enum RideThroughMode {
 pub enum NoRideThroughReason {
     /// `[cluster] ride_through` is `false`.
     SwitchedOff,
-    /// The upgrade is not finalized, and a node of the previous release could not skip the discarded messages
-    /// afterwards.
-    NotFinalized,
     /// The isolation limit or [`DURATION_MAX`] has passed.
     Expired,
     /// The node has no route to the LACs or to the core.
@@ -99,10 +93,7 @@ impl RideThroughMode {
     /// Whether this node's tunnels must stay silent. Their outdated Nr would undo the acknowledgements of
     /// this node or of another survivor, and their retransmission timers would close them.
     pub const fn pauses_tunnels(self) -> bool {
-        !matches!(
-            self,
-            Self::Normal | Self::Unable(NoRideThroughReason::SwitchedOff | NoRideThroughReason::NotFinalized)
-        )
+        !matches!(self, Self::Normal | Self::Unable(NoRideThroughReason::SwitchedOff))
     }
 }
 
@@ -154,7 +145,7 @@ impl RideThroughDecider {
         }
         RideThroughDecision {
             mode: self.mode(now, seen),
-            is_enabled: seen.is_configured && seen.table_version >= RIDE_THROUGH_FROM,
+            is_enabled: seen.is_configured,
             doubt: self.gap_window.clone(),
         }
     }
@@ -172,7 +163,6 @@ impl RideThroughDecider {
         let upstream_only = self.upstream_only.as_ref().map(|period| period.end - period.start);
         RideThroughMode::Unable(match () {
             () if !seen.is_configured => NoRideThroughReason::SwitchedOff,
-            () if seen.table_version < RIDE_THROUGH_FROM => NoRideThroughReason::NotFinalized,
             () if now >= until => NoRideThroughReason::Expired,
             () if seen.routes.perhaps() < Extent::Whole => NoRideThroughReason::NoRoute,
             () if seen.is_majority_possible && upstream_only >= Some(UPSTREAM_ONLY_MAX) => {
@@ -218,7 +208,6 @@ mod tests {
     fn survivor() -> RideThroughInputs {
         RideThroughInputs {
             is_configured: true,
-            table_version: RIDE_THROUGH_FROM,
             lease_until: at(100),
             forward_until: at(700),
             is_majority_possible: true,
@@ -263,10 +252,6 @@ mod tests {
         assert_eq!(
             mode(110, |seen| seen.is_configured = false),
             RideThroughMode::Unable(NoRideThroughReason::SwitchedOff)
-        );
-        assert_eq!(
-            mode(110, |seen| seen.table_version = 11),
-            RideThroughMode::Unable(NoRideThroughReason::NotFinalized)
         );
         assert_eq!(
             mode(110, |seen| seen.routes.core = RouteState::Lost),

@@ -16,11 +16,6 @@ impl LoginExtensions {
         self.0.push((E::TAG, value.encode_to_vec()));
     }
 
-    /// Drops the values that a table of this version cannot store.
-    pub fn restrict_to(&mut self, version: u32) {
-        self.0.retain(|(own, _)| FROM_LOGIN.iter().any(|(tag, since)| tag == own && *since <= version));
-    }
-
     /// The changes that replace the values of the call's earlier login, which are in `stored`.
     pub(crate) fn into_changes(self, stored: &Extensions) -> impl Iterator<Item = ExtensionChange> {
         let earlier =
@@ -32,25 +27,25 @@ impl LoginExtensions {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::limits::SERVICE_SOURCES_FROM;
     use holdfast_cluster::records::{Expiry, ServiceSources};
 
     use super::*;
 
     #[test]
-    fn login_stores_what_the_version_allows_and_removes_only_values_of_logins() {
-        let login = |stored: &Extensions, version| {
+    fn login_removes_only_values_of_logins() {
+        let login = |stored: &Extensions, has_sources| {
             let mut values = LoginExtensions::default();
-            values.set(&ServiceSources::default());
-            values.restrict_to(version);
+            if has_sources {
+                values.set(&ServiceSources::default());
+            }
             values
                 .into_changes(stored)
                 .fold(stored.clone(), |list, change| list.after(&change).expect("valid"))
         };
         let other = Extensions::default().after(&ExtensionChange::set(&Expiry::new(1))).expect("valid");
-        let both = login(&other, SERVICE_SOURCES_FROM);
+        let both = login(&other, true);
         assert!(both.get::<ServiceSources>().is_some());
-        assert_eq!(login(&both, SERVICE_SOURCES_FROM), both);
-        assert_eq!(login(&both, SERVICE_SOURCES_FROM - 1), other);
+        assert_eq!(login(&both, true), both);
+        assert_eq!(login(&both, false), other);
     }
 }

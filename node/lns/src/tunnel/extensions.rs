@@ -40,8 +40,7 @@ impl Tunnel {
             .fold(stored, |list, change| list.after(change).unwrap_or(list))
     }
 
-    /// Adds a change to the next proposal, so that it is committed together with the current or next input. The table
-    /// must have reached [`holdfast_cluster::limits::EXTENSIONS_FROM`].
+    /// Adds a change to the next proposal, so that it is committed together with the current or next input.
     pub fn change_extension(&mut self, change: ExtensionChange) {
         self.extension_changes.push(change);
     }

@@ -11,6 +11,7 @@ use holdfast_cluster::records::{NasAttributes, TunnelState};
 use holdfast_protocol::SessionId;
 
 use super::Tunnel;
+use crate::Now;
 
 #[derive(Debug, Default)]
 pub(super) struct NasState {
@@ -23,6 +24,14 @@ impl Tunnel {
     /// Sets the attributes for new calls, or `None` to store none. Call it after [`Self::restore_extensions`].
     pub fn set_nas_attributes(&mut self, configured: Option<Arc<NasAttributes>>) {
         self.nas.configured = configured;
+    }
+
+    /// Stores the attributes at once if the restored row has none, so that a reload cannot change them for its calls.
+    pub fn store_missing_nas_attributes(&mut self, now: Now) {
+        self.store_nas_of_tunnel();
+        if !self.extension_changes.is_empty() {
+            self.process_pending(now);
+        }
     }
 
     /// Registers a new call, whose row must be in the next proposal.

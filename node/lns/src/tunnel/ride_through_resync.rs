@@ -23,22 +23,6 @@ use crate::ride_through::responder::DiscardedRange;
 use crate::ride_through::sequence_gap::DOUBT_TIMEOUT;
 use crate::{Now, terminate_cause};
 
-/// Keeps the count of copies across a restart of the tunnel's core, while the table's version cannot store it.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct UnstoredGapCopies(Option<GapCopies>);
-
-impl UnstoredGapCopies {
-    /// Call this before each datagram. A core that has its own count ignores it.
-    pub fn restore(self, tunnel: &mut Tunnel, now: Now) {
-        self.0.into_iter().for_each(|count| tunnel.gap.resume(now, tunnel.connection.progress(), count));
-    }
-
-    /// Call this after each datagram.
-    pub fn of(tunnel: &Tunnel, now: Now) -> Self {
-        Self(tunnel.gap.count(now, tunnel.connection.progress()))
-    }
-}
-
 impl Tunnel {
     /// Sets the latest period in which a member may have discarded messages. See
     /// [`crate::ride_through::sequence_gap::SequenceGapDetector::set_doubt`].
@@ -101,7 +85,7 @@ impl Tunnel {
     }
 
     /// Lets the tunnel keep its count of copies in its row, so that a restart or a failover does not reset it. Call it
-    /// before each datagram, once the table has [`holdfast_cluster::limits::GAP_COPIES_FROM`].
+    /// before each datagram.
     pub fn count_gap_copies_in_row(&mut self, now: Now) {
         if self.stored_gap_copies.is_none() && !is_planted(Bug::GapCopiesNotStored) {
             let stored: Option<GapCopies> = self.extension(None);

@@ -94,6 +94,17 @@ fn closed_tunnel_past_its_deadline_is_removed_without_retransmitting() {
 }
 
 #[test]
+fn restored_tunnel_without_nas_attributes_stores_them_once() {
+    let mut tunnel = restore_tunnel(&row(TunnelState::Established));
+    tunnel.set_nas_attributes(Some(Arc::default()));
+    for expected in [1, 0] {
+        tunnel.store_missing_nas_attributes(NOW);
+        let proposals = drain(&mut tunnel).into_iter().filter(|it| matches!(it, Command::Propose(..)));
+        assert_eq!(proposals.count(), expected);
+    }
+}
+
+#[test]
 fn recently_freed_session_id_is_not_allocated() {
     let mut tunnel = restore_tunnel(&row(TunnelState::Established));
     let all_but_one = (2..=u16::MAX).map(|id| (session(id), NOW.table_ms));

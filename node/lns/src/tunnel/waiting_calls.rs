@@ -147,8 +147,7 @@ impl Tunnel {
     }
 
     /// Lets the tunnel list its waiting calls in its row, and refuses those that an earlier owner has listed. RFC 2661
-    /// has no timer that would end them at the LAC. Call it before each input, once the table has
-    /// [`holdfast_cluster::limits::UNANSWERED_CALLS_FROM`].
+    /// has no timer that would end them at the LAC. Call it before each input.
     pub fn list_unanswered_calls_in_row(&mut self, now: Now) {
         if self.stored_unanswered.is_some() {
             return;

@@ -40,6 +40,12 @@ impl MemberMismatch {
     /// Describes the difference and its remedy.
     pub fn text(&self, node: NodeId) -> String {
         match self {
+            Self::Versions { program, theirs, ours } if theirs.1 < ours.0 => format!(
+                "node {node} (version {program}) supports session table versions up to {}, but this node needs \
+                 version {}: upgrade all members to Holdfast 0.4.0 first, or stop all members and upgrade them \
+                 together",
+                theirs.1, ours.0
+            ),
             Self::Versions { program, theirs, ours } => format!(
                 "node {node} (version {program}) supports session table versions {} to {}, but this node \
                  (version {}) supports {} to {}: the two nodes are incompatible; upgrade the older one",

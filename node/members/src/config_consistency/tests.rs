@@ -95,6 +95,10 @@ fn table_version_ranges_must_overlap() {
     agreements.hello(NodeId::new(2), &hello(NodeId::new(2), (4, 5), Vec::new()));
     let text = agreements.refusal(NodeId::new(2)).expect("refused");
     assert!(text.contains("node 2 (version 9.9) supports session table versions 4 to 5"), "{text}");
+    assert_eq!(agreements.outdated_member(), None);
+    agreements.hello(NodeId::new(3), &hello(NodeId::new(3), (1, 1), Vec::new()));
+    let text = agreements.outdated_member().expect("one outdated member is enough");
+    assert!(text.starts_with("node 3") && text.contains("to Holdfast 0.4.0 first"), "{text}");
 }
 
 #[test]

@@ -61,10 +61,6 @@ pub struct OtherMemberState {
     /// Whether the member could take over tunnel groups now.
     pub is_healthy: bool,
     pub is_witness: bool,
-    /// Whether the member runs an older release that sends no fitness reports.
-    pub is_older: bool,
-    /// Whether the configuration digest that covers the member's filters differs from this node's.
-    pub may_have_other_filters: bool,
 }
 
 /// The inputs of one assessment.
@@ -124,7 +120,7 @@ impl FitnessAssessor {
     /// Assesses this node and returns its fitness report.
     pub fn assess(&mut self, now: Duration, view: FitnessInputs) -> FitnessReport {
         self.started.get_or_insert(now);
-        self.reports.retain(|node, _| view.peers.get(node).is_some_and(|peer| !peer.is_older));
+        self.reports.retain(|node, _| view.peers.contains_key(node));
         (self.now, self.inputs) = (now, view);
         self.update_outages();
         self.update_configuration();
@@ -271,21 +267,11 @@ impl FitnessAssessor {
     /// `is_relevant` selects.
     fn is_outranked(&self, is_relevant: fn(&MissingCapability) -> bool) -> bool {
         let own = || self.own.lacks.iter().filter(|missing| is_relevant(missing));
-        let mut healthy = self.inputs.peers.iter().filter(|(_, peer)| peer.is_healthy);
-        healthy.any(|(node, peer)| match self.report_of(*node) {
-            Some(note) => {
-                let mut theirs = note.lacks.iter().filter(|missing| is_relevant(missing));
-                theirs.all(|missing| self.own.lacks.contains(missing))
-                    && own().any(|missing| note.can_provide(missing))
-            }
-            // The previous release reports nothing, but its configuration has served these sessions so far.
-            None => {
-                peer.is_older
-                    && own().any(|missing| match missing {
-                        MissingCapability::Filter { .. } => peer.may_have_other_filters,
-                        other => matches!(other, MissingCapability::AccountingServers { .. }),
-                    })
-            }
+        let healthy = self.inputs.peers.iter().filter(|(_, peer)| peer.is_healthy);
+        healthy.filter_map(|(node, _)| self.report_of(*node)).any(|note| {
+            let mut theirs = note.lacks.iter().filter(|missing| is_relevant(missing));
+            theirs.all(|missing| self.own.lacks.contains(missing))
+                && own().any(|missing| note.can_provide(missing))
         })
     }
 

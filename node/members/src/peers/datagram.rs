@@ -29,8 +29,7 @@ const TAG_OCTETS: usize = 16;
 /// Maximum length of an encrypted datagram.
 pub(super) const SEALED_OCTETS_MAX: usize = HEADER_OCTETS + DATAGRAM_OCTETS_MAX + TAG_OCTETS;
 
-/// The ALPN name (RFC 7301) with which a member announces [`wire::Key::rotating`]. Older releases neither
-/// offer nor select a name. Later ones must keep offering this one, or the handshake fails.
+/// The ALPN name (RFC 7301). Release 0.4.0 rotates its datagram keys only if both members offer it.
 pub(super) const KEY_ROTATION: &[u8] = b"holdfast/2";
 
 /// The exporter's label; it changes with the format above.
@@ -95,13 +94,13 @@ impl DatagramKeys {
         let octets = Zeroizing::new(stream.export_keying_material(octets, LABEL, None)?);
         let (key, id) = octets.split_at(KEY_OCTETS);
         let key = key.try_into().expect("it has the length that the cipher asks for");
-        let new_key = match stream.alpn_protocol() {
-            Some(KEY_ROTATION) => wire::Key::rotating,
-            _ => wire::Key::new,
-        };
         let id = u64::from_be_bytes(id.try_into().expect("8 octets are left"));
         let packets = stream.export_keying_material([0; wire::KEY_BYTES], PACKETS_LABEL, None)?;
-        Ok(Self { id, key: new_key(id, key), packets: Arc::new(new_key(id, &Zeroizing::new(packets))) })
+        Ok(Self {
+            id,
+            key: wire::Key::new(id, key),
+            packets: Arc::new(wire::Key::new(id, &Zeroizing::new(packets))),
+        })
     }
 }
 
@@ -236,7 +235,7 @@ mod tests {
     fn key(id: u64) -> DatagramKeys {
         DatagramKeys {
             id,
-            key: wire::Key::rotating(id, &[7; KEY_OCTETS]),
+            key: wire::Key::new(id, &[7; KEY_OCTETS]),
             packets: Arc::new(wire::Key::new(id, &[8; wire::KEY_BYTES])),
         }
     }

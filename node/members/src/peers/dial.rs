@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::limits::PASSED_DATAGRAMS_FROM;
 use holdfast_io::inter_node::Destination;
 use holdfast_telemetry::metrics::Counter;
 use rand::RngExt;
@@ -157,8 +156,7 @@ impl Dialler {
         let (frames, queue) = unbounded_channel();
         let (long, long_queue) = unbounded_channel();
         let target = stream::map_to_local_family(self.shared.listen, address);
-        let packets = (hello.newest_version >= PASSED_DATAGRAMS_FROM)
-            .then(|| Destination::new(target, sealer.packet_key()));
+        let packets = Destination::new(target, sealer.packet_key());
         let connection = Arc::new(MemberConnection::new(frames, long, address, (sealer, packets), shown));
         // Send the whole revocation list, because the member may have been disconnected when a certificate
         // was revoked.

@@ -126,9 +126,8 @@ pub(super) struct MemberConnection {
     refusal: OnceLock<ConnectionRefusal>,
     cut: Notify,
     sealer: Encryptor,
-    /// Where the packet threads send their datagrams, or `None` if the member's release does not support
-    /// them.
-    packets: Option<Arc<Destination>>,
+    /// Where the packet threads send their datagrams.
+    packets: Arc<Destination>,
     since: Instant,
 }
 
@@ -228,15 +227,6 @@ impl PeersHandle {
         // A failed send is treated like packet loss, because the next heartbeat follows soon.
         let _ = self.send_datagram(to, octets.clone());
         self.send_at_leisure(to, Frame::Probe(octets));
-    }
-
-    /// Whether the member's release supports a table version.
-    pub(crate) fn supports(&self, node: NodeId, version: u32) -> bool {
-        let mut newest = None;
-        if let Some(member) = self.shared.members.load().get(&node) {
-            member.with_details(|details| newest = details.hello.as_ref().map(|hello| hello.newest_version));
-        }
-        newest >= Some(version)
     }
 
     /// Sends a low-priority frame, or drops it if the connection has a backlog.
@@ -457,7 +447,7 @@ impl TransportState {
     }
 
     pub(super) fn packet_destination(&self, to: NodeId) -> Option<Arc<Destination>> {
-        self.connection(to)?.packets.clone()
+        Some(self.connection(to)?.packets.clone())
     }
 
     fn connection(&self, to: NodeId) -> Option<Arc<MemberConnection>> {
@@ -579,7 +569,7 @@ impl MemberConnection {
         frames: UnboundedSender<Vec<u8>>,
         long: UnboundedSender<Vec<u8>>,
         address: SocketAddr,
-        (sealer, packets): (Encryptor, Option<Destination>),
+        (sealer, packets): (Encryptor, Destination),
         shown: PeerCertificateChain,
     ) -> Self {
         let lane = |octets| SendQueue { octets, queued: AtomicUsize::new(0) };
@@ -591,7 +581,7 @@ impl MemberConnection {
             refusal: OnceLock::new(),
             cut: Notify::new(),
             sealer,
-            packets: packets.map(Arc::new),
+            packets: Arc::new(packets),
             since: Instant::now(),
         }
     }

@@ -2,7 +2,7 @@
 //! session, so a session's counters are the sum over all nodes.
 //!
 //! This module also defines the basic report that all releases support, with only the sender's own totals. It
-//! carries the final counters of ended sessions, and the periodic reports to and from the previous release.
+//! carries the final counters of ended sessions, and the path MTUs.
 //!
 //! A report may name a session that this node's table does not have yet. If the session stays unknown, a
 //! [sweep](CounterStore::retain) drops and counts it.

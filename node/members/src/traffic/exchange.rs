@@ -20,9 +20,6 @@ use super::member_report_times::ReportFreshness;
 use super::{CounterStore, TotalsBySession};
 use crate::peers::proto::{Counters, RelayedReport, ReportEnd, SessionTally, Tallies};
 
-/// Releases that support this table version implement the protocol, even before the upgrade is finalized.
-pub const SUPPORTED_FROM: u32 = 12;
-
 /// How long a query waits for members that are connected.
 pub const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -37,8 +34,6 @@ pub struct CounterExchangePeer {
     pub is_connected: bool,
     /// Whether the member's connection to this node is up.
     pub is_heard: bool,
-    /// Whether the member runs a release without this protocol.
-    pub is_legacy: bool,
     pub votes: bool,
     /// Whether the member belongs to the cluster and is not a witness.
     pub forwards: bool,
@@ -72,7 +67,7 @@ pub struct PendingCounterQuery {
 impl PendingCounterQuery {
     /// The members to which its messages go.
     pub fn recipients(&self) -> impl Iterator<Item = NodeId> {
-        self.peers.iter().filter(|peer| peer.is_connected && !peer.is_legacy).map(|peer| peer.node)
+        self.peers.iter().filter(|peer| peer.is_connected).map(|peer| peer.node)
     }
 }
 
@@ -130,8 +125,7 @@ impl CounterExchange {
         Some(handled)
     }
 
-    /// Handles a report of the previous release like [`CounterStore::take`]. It also infers the end of a periodic
-    /// report, which that release does not mark.
+    /// Handles the final counters of ended sessions, or the path MTUs that end a periodic report.
     pub fn handle_totals(&self, now: Duration, from: NodeId, report: &[u8]) -> Option<ReportOutcome> {
         let report = Counters::decode(report).ok()?;
         // A periodic report ends with the frame of path MTUs, which has neither of these fields. Frames about
@@ -223,16 +217,13 @@ impl CounterExchange {
         replies.all(|(_, replies)| query.recipients().all(|node| replies.contains_key(&node)))
     }
 
-    /// Ends a query. Returns whether a majority of the voters has taken part, including this node. A member
-    /// of the previous release cannot reply, and is counted while it is connected.
+    /// Ends a query. Returns whether a majority of the voters has taken part, including this node.
     pub fn finish(&self, query: PendingCounterQuery) -> bool {
         let mut state = self.state.lock();
         let replies: Vec<_> = query.numbers.filter_map(|number| state.replies.remove(&number)).collect();
         let voters = || query.peers.iter().filter(|peer| peer.votes);
-        let present = voters().filter(|peer| match peer.is_legacy {
-            true => peer.is_connected,
-            false => replies.iter().all(|replies| replies.get(&peer.node) == Some(&true)),
-        });
+        let present =
+            voters().filter(|peer| replies.iter().all(|replies| replies.get(&peer.node) == Some(&true)));
         2 * (present.count() + 1) > voters().count() + 1
     }
 

@@ -66,10 +66,7 @@ impl ReportFreshness {
             state.members.retain(|node, _| peers.iter().any(|peer| peer.node == *node));
             let expected = peers.iter().filter(|peer| peer.forwards).filter(|peer| {
                 let member = state.members.entry(peer.node).or_default();
-                // Do not time out a connected member of the previous release, because it sends no reports
-                // while its disk is full.
-                let seen_at = member.seen_at.filter(|_| !(peer.is_legacy && peer.is_heard)).unwrap_or(now);
-                member.seen_at = Some(seen_at);
+                let seen_at = *member.seen_at.get_or_insert(now);
                 now < seen_at.max(member.reported_at) + silence_max
             });
             state.expected = Some(expected.map(|peer| peer.node).collect());

@@ -167,14 +167,7 @@ impl TestMember {
     fn peers(&self, connected: &[&Self]) -> Vec<CounterExchangePeer> {
         let peer = |node| {
             let is_heard = connected.iter().any(|other| other.node == node);
-            CounterExchangePeer {
-                node,
-                is_connected: is_heard,
-                is_heard,
-                is_legacy: false,
-                votes: true,
-                forwards: true,
-            }
+            CounterExchangePeer { node, is_connected: is_heard, is_heard, votes: true, forwards: true }
         };
         (1..=3).map(NodeId::new).filter(|node| *node != self.node).map(peer).collect()
     }

@@ -79,16 +79,6 @@ impl CallHistory {
         common: RuntimeHandles,
         checkpoint: Arc<CounterCheckpoint>,
         quality: Arc<LineQualityHandle>,
-    ) -> io::Result<Self> {
-        let timeline = Timeline::start(common.clone(), common.table.published().version())?;
-        Self::start_with_timeline(common, checkpoint, quality, timeline)
-    }
-
-    /// As [`Self::start`], with a timeline that is already running.
-    pub fn start_with_timeline(
-        common: RuntimeHandles,
-        checkpoint: Arc<CounterCheckpoint>,
-        quality: Arc<LineQualityHandle>,
         timeline: Arc<Timeline>,
     ) -> io::Result<Self> {
         let data_dir = common.config.load().node.data_dir.clone();

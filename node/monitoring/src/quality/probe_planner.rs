@@ -5,9 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_cluster::limits::PASSED_DATAGRAMS_FROM;
+use holdfast_cluster::Initiator;
 use holdfast_cluster::liveness::Health;
-use holdfast_cluster::{Initiator, NodeId};
 use holdfast_dataplane::probe::ProbeSettings;
 use holdfast_members::Members;
 use holdfast_protocol::TunnelId;
@@ -22,9 +21,6 @@ use super::prober_election::{self, ProberCandidate, ProberClaim};
 
 /// This node receives a tunnel's traffic if a packet has arrived within this time.
 const RECEIVING_WINDOW: Duration = Duration::from_secs(3);
-/// A live member that sends no claims for this long is assumed to run an older release. Until then, it may be
-/// starting.
-const OLDER_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The probe interval of a node without a quorum, for tunnels whose packets it does not receive. Another
 /// member probably probes them too, and a CPE that rate-limits echoes would drop that member's probes.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
@@ -35,18 +31,9 @@ const REDIAL_SESSIONS: usize = 100;
 const REDIAL_PAUSE: Duration = Duration::from_secs(5);
 const REDIAL_SAMPLE_PERIOD_S: u64 = 30;
 
-/// Why probing is paused. It waits until all live members support it, because an older release would relay
-/// every probe reply that it receives to the session's actor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ProbingPauseReason {
-    Starting,
-    OlderMember(NodeId),
-}
-
 /// The state of probing, for `holdfast status`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ProbingStatus {
-    pub pause: Option<ProbingPauseReason>,
     pub slowdown: u16,
     /// Whether the cause of the slowdown is a member that has stalled.
     pub is_backing_off: bool,
@@ -60,8 +47,7 @@ pub(crate) struct ProbePlanner {
     /// When the budget was last updated, and the time that probing had taken by then.
     measured: Option<(Duration, Duration)>,
     probed: BTreeSet<TunnelId>,
-    /// The live members that send no claims, each with the time since when.
-    silent: BTreeMap<NodeId, Duration>,
+    /// Whether every live member has sent claims. Until then, the prober of a tunnel is not known.
     has_started: bool,
     /// The number of sessions a second ago.
     sessions: Option<usize>,
@@ -82,9 +68,13 @@ impl ProbePlanner {
         let status = ProbingStatus {
             slowdown: self.slowdown(quality, now),
             is_backing_off: self.budget.is_backing_off(),
-            pause: members.and_then(|members| self.pause(quality, members, now)),
         };
         *quality.status.lock() = status;
+        self.has_started = self.has_started
+            || members.is_none_or(|members| {
+                let senders = BTreeSet::from_iter(quality.claims.lock().senders(now).chain([published.me()]));
+                members.alive().is_subset(&senders)
+            });
         let mut claims = self.claims(now, tunnels);
         let candidates = members.map(|members| candidates(quality, members, now, &claims));
         self.monitor.update(quality, now, tunnels, candidates.as_deref().unwrap_or_default());
@@ -93,7 +83,7 @@ impl ProbePlanner {
         if published.mass_redial.current().is_some() || !published.mass_redial.needed_timeout(now).is_zero() {
             self.redial_until = now + REDIAL_PAUSE;
         }
-        let may_probe = !self.is_mass_redial(now, common.directory.sessions()) && status.pause.is_none();
+        let may_probe = !self.is_mass_redial(now, common.directory.sessions()) && self.has_started;
         let mut intervals = BTreeMap::new();
         self.probed.clear();
         for (id, facts) in tunnels {
@@ -166,26 +156,6 @@ impl ProbePlanner {
             });
         }
         slowdown
-    }
-
-    fn pause(
-        &mut self,
-        quality: &LineQualityHandle,
-        members: &Members,
-        now: Duration,
-    ) -> Option<ProbingPauseReason> {
-        let published = quality.common.table.published();
-        let mut silent = members.alive();
-        silent.remove(&published.me());
-        quality.claims.lock().senders(now).for_each(|node| _ = silent.remove(&node));
-        self.silent =
-            silent.into_iter().map(|node| (node, self.silent.get(&node).copied().unwrap_or(now))).collect();
-        let older = self.silent.iter().find(|(_, since)| now >= **since + OLDER_RELEASE_TIMEOUT);
-        self.has_started |= self.silent.is_empty() && published.version() >= PASSED_DATAGRAMS_FROM;
-        match older {
-            Some((node, _)) => Some(ProbingPauseReason::OlderMember(*node)),
-            None => (!self.has_started).then_some(ProbingPauseReason::Starting),
-        }
     }
 }
 

@@ -14,8 +14,6 @@ use super::entry::{Entry, Hour};
 use super::restarts::ProcessRecord;
 use super::store::Loaded;
 
-/// The table version from which the files are written. After a rollback, nothing would expire or erase them.
-pub(crate) const WRITTEN_FROM: u32 = 13;
 /// The digit is the format version.
 const HEADER: &str = "HFTIME 1\n";
 const PROCESS_FILE: &str = "process";

@@ -2,7 +2,7 @@
 
 use holdfast_api::EventKind::{Restart, Upgrade};
 use holdfast_api::TimelineEvent;
-use holdfast_cluster::limits::{COMMAND_VERSION, FIRST_VERSION};
+use holdfast_cluster::limits::COMMAND_VERSION;
 use serde::{Deserialize, Serialize};
 
 /// Why a node stops.
@@ -43,7 +43,7 @@ impl ProcessRecord {
     }
 
     /// Returns the events of this process's start.
-    pub(crate) fn start_events(&self, previous: Option<&Self>, table_version: u32) -> Vec<TimelineEvent> {
+    pub(crate) fn start_events(&self, previous: Option<&Self>, is_upgrade: bool) -> Vec<TimelineEvent> {
         let release = &self.release;
         let start = match previous.map(|it| it.has_stopped_cleanly) {
             None => Restart.event("started", format!("the node started with Holdfast {release}")),
@@ -59,7 +59,7 @@ impl ProcessRecord {
                 format!("the node changed from Holdfast {} to {release}", old.release),
             )),
             // A release without a timeline has written the table.
-            None if (FIRST_VERSION + 1..COMMAND_VERSION).contains(&table_version) => Some(Upgrade.event(
+            None if is_upgrade => Some(Upgrade.event(
                 "not_finalized",
                 format!("the node runs Holdfast {release}, and the upgrade is not finalized yet"),
             )),

@@ -244,7 +244,7 @@ fn version_1_is_read_and_a_damaged_line_costs_only_itself() {
     assert!(store.unsaved().is_empty() && report.samples.iter().any(|it| it.sessions_max > 0));
     assert!(report.events.iter().any(|it| (&*it.operator, &*it.user) == ("root", "ada")));
     let next = ProcessRecord { release: "9.0.0".into(), ..ProcessRecord::running() };
-    let start = next.start_events(recorded.read_process().as_ref(), 13);
+    let start = next.start_events(recorded.read_process().as_ref(), true);
     assert_eq!(Vec::from_iter(start.iter().map(|it| &it.code)), ["restarted", "version_changed"]);
 
     let directory = tempfile::tempdir().unwrap();

@@ -17,7 +17,7 @@ use super::restarts::ProcessRecord;
 
 /// How often samples and expiry reach the disk.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
-/// How often the table version and the limits are checked. It is also the shortest time between writes, because
+/// How often the settings are checked. It is also the shortest time between writes, because
 /// the Raft log shares the disk.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -37,11 +37,11 @@ struct Writer<'a> {
     unread: Option<Vec<Hour>>,
 }
 
-pub(super) fn run(timeline: &Timeline, started_ms: u64, table_version: u32, commands: &Receiver<Command>) {
+pub(super) fn run(timeline: &Timeline, started_ms: u64, is_upgrade: bool, commands: &Receiver<Command>) {
     // The writer outlives a restart, which must not be recorded as a start of the node.
     let mut writer = None;
     Task::optional("timeline").run(|| {
-        let writer = writer.get_or_insert_with(|| Writer::start(timeline, started_ms, table_version));
+        let writer = writer.get_or_insert_with(|| Writer::start(timeline, started_ms, is_upgrade));
         // Each save tries again, and reports the error.
         let _ = writer.load();
         timeline.is_loaded.send_replace(true);
@@ -68,7 +68,7 @@ fn serve(timeline: &Timeline, writer: &mut Writer<'_>, commands: &Receiver<Comma
             }
             Err(_) => {}
         }
-        let is_stored = timeline.is_enabled() && timeline.is_finalized();
+        let is_stored = timeline.is_enabled();
         let pause = if is_due { POLL_INTERVAL } else { SAVE_INTERVAL };
         if is_stored != was_stored || saved.is_none_or(|at| at.elapsed() >= pause) {
             writer.save_or_warn();
@@ -78,7 +78,7 @@ fn serve(timeline: &Timeline, writer: &mut Writer<'_>, commands: &Receiver<Comma
 }
 
 impl<'a> Writer<'a> {
-    fn start(timeline: &'a Timeline, started_ms: u64, table_version: u32) -> Self {
+    fn start(timeline: &'a Timeline, started_ms: u64, is_upgrade: bool) -> Self {
         let writer = Self {
             timeline,
             files: Files::in_data_dir(&timeline.common.config.load().node.data_dir),
@@ -86,7 +86,7 @@ impl<'a> Writer<'a> {
             is_process_saved: false,
             unread: None,
         };
-        let events = writer.process.start_events(writer.files.read_process().as_ref(), table_version);
+        let events = writer.process.start_events(writer.files.read_process().as_ref(), is_upgrade);
         for (at_ms, event) in (started_ms..).zip(events) {
             timeline.record_as(timeline.id_at(at_ms), TimelineEvent { node: timeline.me(), ..event });
         }
@@ -133,9 +133,7 @@ impl<'a> Writer<'a> {
             self.is_process_saved = false;
             return self.files.remove_all();
         }
-        // Existing files must expire even while the table version is low, as it is after a rejoin.
-        let may_write = self.timeline.is_finalized() || self.files.dir.exists();
-        let Some(unread) = self.unread.as_ref().filter(|_| may_write) else {
+        let Some(unread) = self.unread.as_ref() else {
             return Ok(());
         };
         let (hours, mut outcome) = (self.timeline.store().unsaved().clone(), Ok(()));

@@ -134,11 +134,6 @@ impl CounterCheckpoint {
         self.shown.lock().of(id)
     }
 
-    /// When [`Self::totals`] were last updated.
-    pub(super) fn updated_at(&self) -> Duration {
-        self.shown.lock().at
-    }
-
     /// Returns whether [`Self::totals`] are at least as high as any totals reported before. Just after a
     /// process start, they may be lower.
     pub fn is_complete(&self) -> bool {

@@ -12,7 +12,7 @@ use holdfast_protocol::SessionIds;
 
 use super::{AccountingDeliveryTask, DeliveryJobResult};
 use crate::table::{RuntimeHandles, stop_backdating};
-use holdfast_members::traffic::{TrafficTotals, exchange};
+use holdfast_members::traffic::TrafficTotals;
 
 /// Maximum Interim-Updates created per iteration.
 const INTERIMS_PER_TURN: usize = 1_024;
@@ -47,12 +47,6 @@ impl AccountingDeliveryTask {
             return;
         }
         let published = self.common.table.published();
-        // A former owner that runs the previous release does not report what it has billed. Only totals
-        // collected after the ownership change are certain to be as high.
-        let may_be_mixed = self.common.members.is_some() && published.version() < exchange::SUPPORTED_FROM;
-        if may_be_mixed && self.checkpoint.updated_at() < self.epochs_changed_at {
-            return;
-        }
         let due = published.accounting.take_due(published.table_ms(), INTERIMS_PER_TURN);
         if due.is_empty() {
             return;

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use holdfast_aaa::accounting::{FinalCounterTracker, Sender};
 use holdfast_cluster::commands::{Command, FinalTraffic, Finalize, StopTime};
-use holdfast_cluster::limits::TRAFFIC_FINAL_FROM;
 use holdfast_cluster::table::PendingRecord;
 use holdfast_cluster::{Epoch, Table};
 use holdfast_protocol::{Group, SessionIds};
@@ -205,10 +204,7 @@ impl OutboxDelivery {
                 times.extend(end_ms.map(|elapsed_ms| StopTime { sequence, elapsed_ms }));
             }
         }
-        if records.is_empty() || published.version() < TRAFFIC_FINAL_FROM {
-            for FinalTraffic { sequence, traffic } in records {
-                self.sender.finalize(sequence, traffic.unwrap_or_default());
-            }
+        if records.is_empty() {
             self.finalizing -= 1;
             return None;
         }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, unbounded};
 use holdfast_aaa::Filters;
-use holdfast_cluster::commands::{Command, Take};
+use holdfast_cluster::commands::{Command, Raise, Take};
+use holdfast_cluster::limits::MINIMUM_VERSION;
 use holdfast_cluster::replica::Replica;
 use holdfast_cluster::{ApplyResult, Generation, NodeId, Refusal, Table};
 use holdfast_lns::admission::sccrq_duplicates::PeerAddressAndTunnelId;
@@ -311,6 +312,12 @@ pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableReceiv
     };
     let end = TableReceiver { requests, peers, signal: handle.signal.clone(), published, metrics };
     (handle, end)
+}
+
+/// The command that a starting process must commit before its [`take_command`], if the table is older than
+/// [`MINIMUM_VERSION`]. It does not wait for every member, because a majority must be able to start.
+pub fn raise_command(table: &Table) -> Option<Raise> {
+    (table.version() < MINIMUM_VERSION).then_some(Raise { version: MINIMUM_VERSION })
 }
 
 /// The command by which a starting process takes over its node's groups. A standalone node takes all groups.

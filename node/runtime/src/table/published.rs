@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use holdfast_api::support::{SessionDropSamples, Tracer};
 use holdfast_api::{TableFailure, TableStatus};
-use holdfast_cluster::limits::ELAPSED_FROM;
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{Epoch, NodeId, Table};
 use holdfast_lns::Now;
@@ -154,12 +153,7 @@ impl PublishedTableState {
 
     /// The table's clocks, together with this node's.
     pub fn now(&self, since_boot: Duration) -> Now {
-        let has_elapsed = self.version() >= ELAPSED_FROM;
-        Now {
-            monotonic: since_boot,
-            table_ms: self.table_ms(),
-            elapsed_ms: if has_elapsed { self.elapsed_ms() } else { 0 },
-        }
+        Now { monotonic: since_boot, table_ms: self.table_ms(), elapsed_ms: self.elapsed_ms() }
     }
 
     /// Returns whether this node has a leader and has applied all entries that the leader has committed.
@@ -296,7 +290,7 @@ impl PublishedTableState {
 #[cfg(test)]
 mod tests {
     use holdfast_cluster::commands::{Command, CommandBatch, Raise, Tick};
-    use holdfast_cluster::limits::RIDE_THROUGH_FROM;
+    use holdfast_cluster::limits::MINIMUM_VERSION;
     use holdfast_cluster::records::AuditDue;
     use holdfast_lns::ride_through::decision::RideThroughDecision;
 
@@ -306,7 +300,7 @@ mod tests {
 
     /// Returns the table after the first ticks of these leaders, each with the preceding time without a leader.
     fn table_after(leaderless_ms: &[u64]) -> Table {
-        let version = RIDE_THROUGH_FROM;
+        let version = MINIMUM_VERSION;
         let mut commands = vec![Command::from(Raise { version })];
         commands.extend(leaderless_ms.iter().map(|&missed_ms| {
             Command::from(Tick { now_ms: 0, unix_s: 1_000 + missed_ms / 1_000, missed_ms })

@@ -46,7 +46,7 @@ pub(crate) fn print_pending(
     output: &mut BufferedStdout,
 ) -> Result<(), CliError> {
     let Some(pending) = pending else { return Ok(()) };
-    let mut label = if pending.is_new_cluster() { "setup" } else { "upgrade" };
+    let mut label = if pending.is_new_cluster { "setup" } else { "upgrade" };
     for line in finalization::lines(pending, LocalTimeFormatter::local(clock::unix().as_secs())) {
         output.line(format_args!("{:<11}{line}", std::mem::take(&mut label)))?;
     }

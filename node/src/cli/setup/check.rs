@@ -20,6 +20,9 @@ use serde_json::json;
 use super::{file_ownership, lost_netmask_routes, mtu_check};
 use crate::cli::{CliError, output};
 
+const ROLLBACK_LIMIT: &str = "A rollback is possible only to Holdfast 0.4.0, and only until the upgrade is finalized. \
+                              Earlier releases cannot read the data once this release has started.";
+
 /// Checks `file` together with the environment variables. Also checks the requirements on this host, unless
 /// `other_host` is set.
 pub(crate) fn check(file: &Path, other_host: bool, for_rollback: bool, json: bool) -> Result<(), CliError> {
@@ -67,6 +70,7 @@ pub(crate) fn check(file: &Path, other_host: bool, for_rollback: bool, json: boo
     }
     output::print(summary(file, &config))?;
     if for_rollback || (!other_host && is_upgrade_pending(&config.node.data_dir)) {
+        output::print(ROLLBACK_LIMIT)?;
         new_keys.iter().try_for_each(output::print)?;
     }
     Ok(())

@@ -248,7 +248,7 @@ counters! {
     UnverifiedLogins => "unverified_logins_total",
         "Logins that got an unverified session, because RADIUS was down or they were rejected.";
     VrfLoginsRejected => "vrf_logins_rejected_total",
-        "Logins that were rejected because their VRF is ambiguous, not allowed, or not usable before the finalization.";
+        "Logins that were rejected because their VRF is ambiguous or not allowed.";
     RouteTagsIgnored => "route_tags_ignored_total",
         "Tagged routes in logins that got no BGP community. The log gives the reason.";
     BondLoginsRejected => "bond_logins_rejected_total",

@@ -2,7 +2,6 @@
 
 use holdfast_aaa::radius::Builder;
 use holdfast_api::SessionInfo;
-use holdfast_cluster::limits::UNVERIFIED_FROM;
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
@@ -11,7 +10,6 @@ use holdfast_protocol::SessionId;
 
 use crate::coa::CoaClient;
 use crate::fixture::{POOL, TestCluster};
-use crate::members::finalize::raise_table_to;
 use crate::mock_radius::{MockRadius, SECRET, START, STOP};
 use crate::test_lac::connect_lac;
 
@@ -242,12 +240,8 @@ fn logins_get_the_outage_policy_only_while_the_test_account_is_unanswered_too() 
 }
 
 #[test]
-fn unverified_sessions_wait_for_the_finalization_and_never_follow_a_proper_login() {
-    let cluster = TestCluster::new();
-    raise_table_to(&cluster, UNVERIFIED_FROM - 1);
-    let mut bed = Bed::start_with(cluster, &[1], "first");
-    assert_eq!(bed.dial("office", "wrong"), None);
-    bed.cluster.retry_on_leader(1, &["finalize"]);
+fn unverified_sessions_never_follow_a_proper_login() {
+    let mut bed = Bed::start_with(TestCluster::new(), &[1], "first");
     assert_eq!(bed.policy("office", "wrong").as_deref(), Some("garden"));
 
     let proper = bed.dial("office", "right").expect("online");

@@ -4,12 +4,13 @@
 
 use std::fs;
 use std::process::Command;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::limits::COMMAND_VERSION;
+use holdfast_cluster::limits::{COMMAND_VERSION, MINIMUM_VERSION, ROLLBACK_VERSION};
 use holdfast_cluster::log::DiskLog;
-use holdfast_cluster::replica::{Replica, ReplicaConfig, VersionCeiling};
+use holdfast_cluster::replica::{Replica, ReplicaConfig, Transport, VersionCeiling};
 use holdfast_host::process::Process;
 use holdfast_runtime::table::handle::take_command;
 use nix::sys::signal::Signal;
@@ -19,17 +20,13 @@ use crate::fixture::{POOL, TestCluster, text};
 
 const WEEK_S: u64 = 7 * 86_400;
 
-/// The table version of release 05707f7.
-const UNFINALIZED_VERSION: u32 = 11;
-
-/// Changes the data directory of node 1 as a start of the previous release would, if its own upgrade from 05707f7
-/// was never finalized. Returns the table version.
+/// Changes the data directory of node 1 as a start of the previous release would. Returns the table version.
 pub(crate) fn run_previous_release(cluster: &TestCluster) -> u32 {
-    raise_table_to(cluster, UNFINALIZED_VERSION)
+    raise_table_to(cluster, ROLLBACK_VERSION)
 }
 
 /// Starts and stops the table of node 1 as a release with this table version would. Returns the resulting version.
-pub(crate) fn raise_table_to(cluster: &TestCluster, version: u32) -> u32 {
+fn raise_table_to(cluster: &TestCluster, version: u32) -> u32 {
     let (node, log) = (NodeId::new(1), DiskLog::open(&cluster.path("1")).unwrap());
     let (mut replica, _) = Replica::open(ReplicaConfig::single(node, rand::random()), log).unwrap();
     replica.set_version_ceiling(VersionCeiling::At(version));
@@ -39,6 +36,37 @@ pub(crate) fn raise_table_to(cluster: &TestCluster, version: u32) -> u32 {
         replica.advance().unwrap();
     }
     replica.table().version()
+}
+
+/// Writes the data directories that three members of a release with this table version would leave.
+fn write_tables_of_three(cluster: &TestCluster, version: u32) {
+    #[derive(Debug)]
+    struct Outbox(mpsc::Sender<(NodeId, Vec<u8>)>);
+    impl Transport for Outbox {
+        fn send(&mut self, to: NodeId, message: Vec<u8>) {
+            self.0.send((to, message)).unwrap();
+        }
+    }
+    let (members, (outbox, sent)) = ([1, 2, 3].map(NodeId::new), mpsc::channel());
+    let mut replicas = members.map(|node_id| {
+        let log = DiskLog::open(&cluster.path(&node_id.to_string())).unwrap();
+        let config = ReplicaConfig { node_id, members: members.into(), boot: rand::random() };
+        let (mut replica, _) = Replica::open_with(config, log, Outbox(outbox.clone())).unwrap();
+        replica.set_version_ceiling(VersionCeiling::At(version));
+        replica.propose(0, take_command(replica.table(), node_id, true).into()).unwrap();
+        replica
+    });
+    for _ in 0..500 {
+        for replica in &mut replicas {
+            replica.tick(Duration::ZERO, Duration::ZERO).unwrap();
+            replica.advance().unwrap();
+        }
+        sent.try_iter().for_each(|(to, message)| replicas[to.get() as usize - 1].receive(&message).unwrap());
+    }
+    assert_eq!(
+        replicas.map(|it| (it.table().version(), it.table().known_nodes().count())),
+        [(version, 3); 3]
+    );
 }
 
 pub(crate) fn standalone() -> TestCluster {
@@ -80,10 +108,9 @@ fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
     let cluster = standalone();
     run_previous_release(&cluster);
     let daemon = cluster.start(1);
-    let pending = until_pending(&cluster, 1, "time is counted", |it| counted_s(it) > Some(6));
-    assert_eq!(pending["waiting_features"][0], "ride-through");
+    until_pending(&cluster, 1, "time is counted", |it| counted_s(it) > Some(6));
     let status = text(&cluster.holdfast(&["status", "--config", "1.toml"]).stdout);
-    assert!(status.contains("automatic finalization at") && status.contains("ride-through"), "{status}");
+    assert!(status.contains("automatic finalization at"), "{status}");
     daemon.stop(Signal::SIGKILL);
 
     // Set the stored timer to half a week. Otherwise, on a slow machine, a timer that was kept would look
@@ -99,7 +126,7 @@ fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
     };
     assert!(counted_after_start() >= WEEK_S / 2);
     assert!(counted_after_start() >= WEEK_S / 2);
-    assert_eq!(run_previous_release(&cluster), UNFINALIZED_VERSION);
+    assert_eq!(run_previous_release(&cluster), ROLLBACK_VERSION);
     assert!(counted_after_start() < WEEK_S / 2);
 
     let daemon = cluster.start(1);
@@ -112,15 +139,15 @@ fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
 }
 
 #[test]
-fn table_keeps_the_version_of_any_earlier_release_until_it_is_finalized() {
-    for version in [UNFINALIZED_VERSION, COMMAND_VERSION - 1] {
+fn table_of_any_earlier_release_has_the_minimum_version_until_it_is_finalized() {
+    for version in [1, 11, 16, ROLLBACK_VERSION] {
         let cluster = standalone();
         assert_eq!(raise_table_to(&cluster, version), version);
         let _daemon = cluster.start(1);
         // The leader considers a higher version once a second.
         let pending = until_pending(&cluster, 1, "time is counted", |it| counted_s(it) > Some(2));
-        assert_eq!(pending["table_version"], version);
-        let report = format!("rose from {version} to {COMMAND_VERSION}");
+        assert_eq!(pending["table_version"], MINIMUM_VERSION);
+        let report = format!("rose from {MINIMUM_VERSION} to {COMMAND_VERSION}");
         cluster.until(&report, || text(&cluster.cluster(1, &["finalize"]).stdout).contains(&report));
     }
 }
@@ -144,7 +171,7 @@ fn a_node_whose_binary_was_replaced_is_finalized_only_after_its_restart() {
 
     let _daemon = cluster.start(1);
     let finalize = || text(&cluster.cluster(1, &["finalize"]).stdout);
-    cluster.until("it is finalized", || finalize().contains("Now available: ride-through"));
+    cluster.until("it is finalized", || finalize().contains("The upgrade is finalized"));
     assert!(finalize().contains("Nothing to finalize"));
     cluster.until("the audit log has it", || cluster.log(1).contains("an operator asked to finalize"));
 }
@@ -170,12 +197,26 @@ fn finalization_needs_all_members_and_is_not_triggered_by_new_nodes() {
         until_reason(&cluster, node, "node 1 does not answer");
         let refusal = text(&cluster.cluster(node, &["finalize"]).stderr);
         assert!(refusal.contains("node 1 does not answer"), "{refusal}");
-        assert_eq!(cluster.status(node)["table_version"], UNFINALIZED_VERSION);
+        assert_eq!(cluster.status(node)["table_version"], ROLLBACK_VERSION);
     }
 
     let _first = cluster.start(1);
     for node in 1..=3 {
         until_pending(&cluster, node, "the upgrade is finalized", Value::is_null);
+    }
+}
+
+#[test]
+fn two_of_three_members_raise_an_old_table_and_the_third_does_not_finalize_it() {
+    let cluster = TestCluster::new();
+    write_tables_of_three(&cluster, 11);
+    let _first_two = [1, 2].map(|node| cluster.start(node));
+    [1, 2].into_iter().for_each(|node| until_reason(&cluster, node, "node 3 does not answer"));
+    assert_eq!(cluster.status(1)["table_version"], MINIMUM_VERSION);
+    let _third = cluster.start(3);
+    for node in 1..=3 {
+        let pending = until_pending(&cluster, node, "time is counted", |it| counted_s(it) > Some(2));
+        assert_eq!(pending["table_version"], MINIMUM_VERSION);
     }
 }
 
@@ -196,6 +237,7 @@ fn new_cluster_is_finalized_even_if_nodes_restart_before_all_are_up() {
         status.contains("waits until every member has started") && !status.contains("rollback"),
         "{status}"
     );
+    assert_eq!(cluster.status(1)["table_version"], MINIMUM_VERSION);
     let _daemons = (first_two, cluster.start(3));
     until_pending(&cluster, 3, "the cluster is finalized", Value::is_null);
     assert_eq!(cluster.status(3)["table_version"], COMMAND_VERSION);
@@ -206,5 +248,7 @@ fn check_command_lists_no_key_of_the_previous_release_as_an_obstacle_to_a_rollba
     let cluster = standalone();
     let mut check = cluster.command(&["check", "--rollback", "--config", "1.toml"]);
     let output = check.env("HOLDFAST_ACCOUNTING__STOP_FAILED_LOGINS", "true").output().unwrap();
-    assert!(output.status.success() && !text(&output.stdout).contains("rollback"), "{output:?}");
+    let printed = text(&output.stdout);
+    assert!(output.status.success() && !printed.contains("remove this key"), "{output:?}");
+    assert!(printed.contains("only to Holdfast 0.4.0"), "{printed}");
 }

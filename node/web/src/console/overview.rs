@@ -38,7 +38,7 @@ pub(super) async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Pa
         h1.unseen { "Overview" }
         (problems::list(&problems, &frame))
         @if let Some(pending) = &status.finalization {
-            (card("upgrade", if pending.is_new_cluster() { "Setup" } else { "Upgrade" }, html! {
+            (card("upgrade", if pending.is_new_cluster { "Setup" } else { "Upgrade" }, html! {
                 @for line in finalization::lines(pending, frame.clock) { p { (sentence(&line)) } }
             }))
         }

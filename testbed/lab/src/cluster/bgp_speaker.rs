@@ -62,15 +62,6 @@ impl BgpSpeaker {
         Ok(speaker)
     }
 
-    /// Replaces the configuration without a restart.
-    pub(crate) fn reconfigure(&self, configuration: &str) -> Result<()> {
-        fs::write(self.control.with_extension("conf"), configuration)?;
-        match self.birdc(&["configure"])? {
-            answer if answer.contains("Reconfigur") => Ok(()),
-            answer => Err(Error::Unmet(format!("BIRD rejects its new configuration: {answer}"))),
-        }
-    }
-
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         Ok(self.process.signal(signal)?)
     }

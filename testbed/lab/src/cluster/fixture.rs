@@ -147,7 +147,7 @@ impl ChaosFixture {
             profiles: Some(LacProfiles::Vendors),
             sessions: params.first_test_caller() + params.tunnels,
             sequencing: params.sequencing,
-            outgoing: !params.sequencing && bed.accepts_outgoing_calls(),
+            outgoing: !params.sequencing,
             seed: params.seed,
             ..bed.plan()
         };

@@ -54,16 +54,11 @@ const RATE_LIMITS: &str =
 /// Enables the health endpoints on the default port.
 const HTTP: &str = "[http]\n";
 
-/// The beginnings of the lab's configuration lines that a release of version 0.1.0 rejects.
-const UNKNOWN_IN_0_1: [&str; 4] = [HTTP, "mppe =", "versions =", "call_number ="];
-
 /// Settings that apply to all nodes of a lab.
 #[derive(Clone, Debug)]
 pub struct NodeTemplate {
     /// The `holdfast` program.
     pub program: PathBuf,
-    /// See [`super::ChaosLabSettings::starts_with_0_1`].
-    pub starts_with_0_1: bool,
     /// The lab's directory.
     pub dir: PathBuf,
     pub bfd_ms: u32,
@@ -300,11 +295,7 @@ impl Node {
         };
         let dir = self.template.dir.join(format!("node{}", self.id));
         let text = node_config::config(&dir, &dir.join("data"), self.daemon.address(), &settings);
-        let is_unknown = |line: &str| {
-            self.template.starts_with_0_1 && UNKNOWN_IN_0_1.iter().any(|key| line.starts_with(key))
-        };
-        let known: String = text.split_inclusive('\n').filter(|line| !is_unknown(line)).collect();
-        Ok(node_config::write(&self.config_file(), &known)?)
+        Ok(node_config::write(&self.config_file(), &text)?)
     }
 
     /// Changes the text of the configuration, and reloads it.
@@ -344,14 +335,6 @@ impl Node {
             self.watch = Some(self.start_watch()?);
         }
         Ok(())
-    }
-
-    /// Gives the running BIRD the configuration that the node's binary generates, and restarts the watch process.
-    pub fn reconfigure_speaker(&mut self) -> Result<()> {
-        if let Some(speaker) = &self.speaker {
-            speaker.reconfigure(&self.speaker_configuration()?)?;
-        }
-        self.set_watch(true)
     }
 
     fn start_watch(&self) -> Result<ProcessGroup> {

@@ -64,8 +64,6 @@ pub struct ChaosLabSettings {
     pub program: PathBuf,
     /// The binary to upgrade to, if a scenario needs one.
     pub next_program: Option<PathBuf>,
-    /// Whether `program` is version 0.1.0, which lacks some settings and does not balance a new cluster.
-    pub starts_with_0_1: bool,
     pub nodes: u8,
     /// Whether the last node is a witness, which votes in Raft but serves no tunnels.
     pub witness: bool,
@@ -203,7 +201,6 @@ impl ChaosLab {
             template: NodeTemplate {
                 faults,
                 program: settings.program.clone(),
-                starts_with_0_1: settings.starts_with_0_1,
                 dir: dir.clone(),
                 bfd_ms: settings.bfd_ms,
                 fault_library: process_faults::compile(&dir)?,
@@ -258,10 +255,7 @@ impl ChaosLab {
             node.wait_ready()?;
         }
         self.wait_routes()?;
-        match settings.starts_with_0_1 {
-            true => Ok(()),
-            false => self.wait_balanced(),
-        }
+        self.wait_balanced()
     }
 
     /// Waits until the nodes of a new cluster own equally many tunnel groups, so that no rebalancing happens
@@ -306,11 +300,6 @@ impl ChaosLab {
             password: password.into(),
             ..LoadGeneratorConfig::default()
         }
-    }
-
-    /// Whether the nodes are configured for outgoing calls, which they are not if they start as version 0.1.0.
-    pub(crate) fn accepts_outgoing_calls(&self) -> bool {
-        !self.template.starts_with_0_1
     }
 
     /// Switches the simulated LACs to L2TPv3, if the nodes expect that.

@@ -31,16 +31,13 @@ const SETTLED: Range<u64> = 2..10;
 const PAUSE: Duration = Duration::from_secs(2);
 
 const SLOW_PATH: &str = "slow-path";
-/// In this case, member 3 runs a release that does not divide rates.
-pub(crate) const MIXED_RELEASES: &str = "mixed-releases";
 /// The name of each case, the subscriber's policy, and the rate of an aggregate that a second subscriber fills.
-const CASES: [(&str, &str, Option<&str>); 6] = [
+const CASES: [(&str, &str, Option<&str>); 5] = [
     ("shaped", "rate_down = '10M'", None),
     ("policed", "rate_down = '10M'\nrate_mode = 'police'", None),
     (SLOW_PATH, "rate_down = '10M'", None),
     ("aggregate-own-rate", "rate_down = '10M'", Some("25M")),
     ("aggregate-share", "rate_down = '100M'", Some("20M")),
-    (MIXED_RELEASES, "rate_down = '10M'", None),
 ];
 
 /// Result of [`one_rate`].
@@ -60,32 +57,22 @@ struct PhaseResult {
     is_as_expected: bool,
 }
 
-/// Runs the cases whose name contains `filter`, each on a new cluster. [`MIXED_RELEASES`] runs only with `previous`.
+/// Runs the cases whose name contains `filter`, each on a new cluster.
 pub(crate) fn one_rate(
     program: &Path,
-    previous: Option<&Path>,
     filter: &str,
 ) -> impl Iterator<Item = (&'static str, Result<OneRateResult>)> {
     let run = move |case, policy, aggregate: Option<&str>| {
-        let options = ClusterOptions {
-            has_ipv6: true,
-            has_fast_path: case != SLOW_PATH,
-            last_program: previous.filter(|_| case == MIXED_RELEASES),
-        };
+        let options = ClusterOptions { has_ipv6: true, has_fast_path: case != SLOW_PATH };
         let cores = cores::CpuCoreAssignment { server: cores::allowed()?, others: Vec::new() };
         let bed =
             ClusterTopology::with_options(3, program, &cores, configuration(policy, aggregate), options)?;
         let mut run = Run { subscribers: Subscribers::connect(&bed)?, bed, rows: Vec::new() };
         let _neighbour = run.subscribers.download(&run.bed, aggregate.map(|_| NEIGHBOUR).as_slice())?;
-        match case {
-            MIXED_RELEASES => run.mixed_releases()?,
-            _ => run.healthy(options.has_fast_path).and_then(|()| run.failures())?,
-        }
+        run.healthy(options.has_fast_path).and_then(|()| run.failures())?;
         Ok(OneRateResult { case, rows: run.rows })
     };
-    let wanted = CASES
-        .into_iter()
-        .filter(move |(case, ..)| case.contains(filter) && (*case != MIXED_RELEASES || previous.is_some()));
+    let wanted = CASES.into_iter().filter(move |(case, ..)| case.contains(filter));
     wanted.map(move |(case, policy, aggregate)| (case, run(case, policy, aggregate)))
 }
 
@@ -146,14 +133,6 @@ impl Run {
         let start = Instant::now();
         self.bed.members[2].node.daemon.kill()?;
         self.measure("3 is killed: 1 and 2", &[1, 2], start, SETTLED, AT_RATE);
-        Ok(())
-    }
-
-    fn mixed_releases(&mut self) -> Result<()> {
-        let _nine = self.subscribers.download(&self.bed, &HOSTS.repeat(3))?;
-        let start = Instant::now();
-        self.measure("3 is older: 1 and 2", &[1, 2], start, SETTLED, AT_RATE);
-        self.measure("3 is older: 3", &[3], start, SETTLED, UP_TO_RATE);
         Ok(())
     }
 

@@ -1,5 +1,5 @@
 //! Scenario: an upgrade from the previous release, a rollback of all members, a second upgrade and its
-//! finalization, if there is a new table version.
+//! finalization.
 //!
 //! The fixture has L2TPv3 over IP with RADIUS, site-to-site tunnels and an xl2tpd client. [`session_kinds`]
 //! and the pseudowires add the other kinds of sessions.
@@ -8,7 +8,7 @@ mod session_kinds;
 
 use std::path::Path;
 
-use holdfast_cluster::limits::COMMAND_VERSION;
+use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
 use holdfast_host::Error;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::Result;
@@ -16,25 +16,34 @@ use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::Command;
+use holdfast_lab::node_program::{PREVIOUS_RELEASE, build_release};
 
 use self::session_kinds::LacsAndNextLns;
-use super::upgrade::{expect_downgrade_refused, finalize, replace_binary, wait_table_version};
+use super::upgrade::{expect_start_refused, finalize, replace_binary, wait_table_version};
 use super::{ethernet, radius};
 
 /// Each HELLO adds a Raft log entry, which every later start replays. The usual rate would make ten restarts
 /// too slow on a busy machine.
 const HELLO_INTERVAL_MS: u64 = 200;
 
-/// `old_version` is the table version of the release with which the nodes start.
+/// `old_version` is the table version of the release with which the nodes start. Nodes of an even older release
+/// first pass through the previous one, without a finalization.
 pub(crate) fn upgrade_and_roll_back(fixture: &mut ChaosFixture, old_version: u32) -> Result<()> {
-    let [previous, new] = fixture.bed.programs()?;
+    let [mut previous, new] = fixture.bed.programs()?;
     fixture
         .simulator
         .request(&Command::Probe { interval_ms: HELLO_INTERVAL_MS, repeat_ms: HELLO_INTERVAL_MS })?;
     wait_table_version(&fixture.bed, |version| version == old_version)?;
+    if old_version < ROLLBACK_VERSION {
+        expect_start_refused(fixture, 1, [&new, &previous], "upgrade all members to Holdfast 0.4.0 first")?;
+        previous = build_release(PREVIOUS_RELEASE).map_err(Error::unmet)?;
+        for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
+            replace_binary(fixture, id, &previous, old_version)?;
+        }
+    }
     let mut callers = LacsAndNextLns::start(&fixture.bed)?;
     callers.place_and_check(&fixture.bed)?;
-    replace_all(fixture, &new, old_version)?;
+    replace_all(fixture, &new)?;
     ethernet::with_pseudowires(fixture, |fixture, check_pseudowires| {
         let mut place_and_check = |fixture: &mut ChaosFixture, when| {
             callers.place_and_check(&fixture.bed)?;
@@ -46,28 +55,31 @@ pub(crate) fn upgrade_and_roll_back(fixture: &mut ChaosFixture, old_version: u32
         // The previous release must read these calls from the log, and the earlier ones from the snapshot.
         place_and_check(fixture, "after the snapshots")?;
 
-        replace_all(fixture, &previous, old_version)?;
+        replace_all(fixture, &previous)?;
         place_and_check(fixture, "after the rollback")?;
 
-        replace_all(fixture, &new, old_version)?;
-        if old_version < COMMAND_VERSION {
-            finalize(fixture)?;
-            wait_table_version(&fixture.bed, |version| version == COMMAND_VERSION)?;
-            expect_downgrade_refused(fixture, 1, COMMAND_VERSION)?;
-        }
+        replace_all(fixture, &new)?;
+        finalize(fixture)?;
+        wait_table_version(&fixture.bed, |version| version == COMMAND_VERSION)?;
+        expect_start_refused(
+            fixture,
+            1,
+            [&previous, &new],
+            &format!("version {COMMAND_VERSION} of the session table"),
+        )?;
         place_and_check(fixture, "after the second upgrade")
     })?;
     callers.close(&fixture.bed)
 }
 
 /// A rolling restart. While the releases are mixed, the finalization must be refused.
-fn replace_all(fixture: &mut ChaosFixture, program: &Path, old_version: u32) -> Result<()> {
+fn replace_all(fixture: &mut ChaosFixture, program: &Path) -> Result<()> {
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for (position, id) in nodes.into_iter().enumerate() {
-        if position > 0 && old_version < COMMAND_VERSION {
+        if position > 0 {
             expect_refusal(&fixture.bed)?;
         }
-        replace_binary(fixture, id, program, old_version)?;
+        replace_binary(fixture, id, program, ROLLBACK_VERSION)?;
     }
     Ok(())
 }

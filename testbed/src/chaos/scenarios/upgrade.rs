@@ -1,9 +1,8 @@
-//! Scenarios: rolling upgrades from older releases, and to a simulated later one.
+//! Scenarios: the steps of a rolling upgrade, and one to a simulated later release.
 
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION};
 use holdfast_host::wait;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::Result;
@@ -12,7 +11,6 @@ use holdfast_lab::cluster::node::ParsedClusterStatus;
 use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::error::expect_that;
 
-use super::radius::check_accounting;
 use super::restart::CALL_RATE;
 
 /// The leader checks the version once per second, and its last message from a member may be older than that.
@@ -21,31 +19,6 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long both releases take calls before their rows are checked.
 const MIXED_RELEASE_TIME: Duration = Duration::from_millis(500);
-
-/// Follows the manual's checklist for clusters without the package, and then kills a node.
-pub(crate) fn from_older_release(fixture: &mut ChaosFixture) -> Result<()> {
-    let [_, new] = fixture.bed.programs()?;
-    let version = wait_table_version(&fixture.bed, |version| version > 1)?;
-    for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
-        let seen = views(&fixture.bed)?;
-        expect_old_version(fixture, version, &seen);
-        fixture.measure_event_under_load(CALL_RATE, |bed| {
-            let node = bed.node(id)?;
-            node.terminate()?;
-            node.set_program(&new);
-            node.reconfigure_speaker()?;
-            node.start()
-        })?;
-        fixture.restore()?;
-    }
-    wait_table_version(&fixture.bed, |version| version == AUTOMATIC_VERSION_MAX)?;
-    fixture.measure_event(|bed| bed.node(1)?.run_cli(&["cluster", "rebalance"]).map(drop))?;
-    check_accounting(fixture, "after the upgrade")?;
-    finalize(fixture)?;
-    wait_table_version(&fixture.bed, |version| version == COMMAND_VERSION)?;
-    super::kill::owner(fixture)?;
-    check_accounting(fixture, "after the finalization and a failover")
-}
 
 /// The later release's session table rows have one more field.
 ///
@@ -66,7 +39,7 @@ pub(crate) fn to_next_release(fixture: &mut ChaosFixture) -> Result<()> {
     finalize(fixture)?;
     let raised = wait_table_version(&fixture.bed, |found| found > version)?;
     expect_new_field(fixture)?;
-    expect_downgrade_refused(fixture, last, raised)?;
+    expect_start_refused(fixture, last, [&old, &next], &format!("version {raised} of the session table"))?;
     expect_new_field(fixture)
 }
 
@@ -102,25 +75,28 @@ pub(super) fn finalize(fixture: &mut ChaosFixture) -> Result<()> {
     })
 }
 
-/// Downgrades a node after the finalization. The old binary must refuse to start and name the table version
-/// that it lacks.
-pub(super) fn expect_downgrade_refused(fixture: &mut ChaosFixture, id: u8, needed: u32) -> Result<()> {
-    let [old, next] = fixture.bed.programs()?;
+/// Starts a node with a binary that must refuse to start and give this reason, and then with its working one.
+pub(super) fn expect_start_refused(
+    fixture: &mut ChaosFixture,
+    id: u8,
+    [refused, working]: [&Path; 2],
+    reason: &str,
+) -> Result<()> {
     let mut output = String::new();
     fixture.measure_event_under_load(CALL_RATE, |bed| {
         let node = bed.node(id)?;
         node.terminate()?;
         let (_, printed) = node.log_since(usize::MAX);
-        node.set_program(&old);
+        node.set_program(refused);
         node.spawn()?;
         output = node.wait_failed_exit(printed)?;
         Ok(())
     })?;
-    if !output.contains(&format!("version {needed} of the session table")) {
-        fixture.violation(format!("node {id} does not say that it lacks version {needed}:\n{output}"));
+    if !output.contains(reason) {
+        fixture.violation(format!("node {id} does not say {reason:?}:\n{output}"));
     }
-    fixture.note(format!("node {id} with the old binary refuses to start again"));
-    fixture.bed.node(id)?.set_program(&next);
+    fixture.note(format!("node {id} refuses to start: {reason}"));
+    fixture.bed.node(id)?.set_program(working);
     fixture.restore()
 }
 

@@ -211,7 +211,6 @@ impl Process {
                 node,
                 is_connected: is_alive,
                 is_heard: is_alive,
-                is_legacy: false,
                 votes: members.voters.contains(&node),
                 forwards: !self.witnesses.contains(&node),
             }

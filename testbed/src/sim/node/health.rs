@@ -55,7 +55,6 @@ impl Process {
         let (group, is_alive) = (self.replica().members(), |node| self.members.alive.contains(&node));
         let seen = RideThroughInputs {
             is_configured: true,
-            table_version: published.version(),
             lease_until: self.cluster.fresh_until(),
             failure_timeout: self.replica().table().timers().timeout(),
             forward_until: self.members.forward_until.unwrap_or(Duration::MAX),

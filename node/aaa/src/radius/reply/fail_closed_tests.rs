@@ -63,10 +63,6 @@ struct LoginResult {
 }
 
 fn login(more: &str, attributes: &[RawAttribute<'_>]) -> LoginResult {
-    login_with(true, more, attributes)
-}
-
-fn login_with(stores_quotas: bool, more: &str, attributes: &[RawAttribute<'_>]) -> LoginResult {
     let config = Config::parse(Path::new("h.toml"), &format!("{BASE}\n{more}"), []).expect("valid");
     let policies = Policies::of(&config);
     let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
@@ -87,7 +83,6 @@ fn login_with(stores_quotas: bool, more: &str, attributes: &[RawAttribute<'_>]) 
         context: AttributeContext {
             policies: &policies,
             settings: &config.aaa.attributes,
-            stores_quotas,
             time: dates::WallTime { unix_s: NOW_UNIX_S, zone: dates::UTC },
         },
     };

@@ -19,12 +19,12 @@ section! {
     pub struct AccountLimits {
         /// When the account ends, with its token, logins, links and streams. A date means 00:00, and the default time
         /// zone is UTC.
-        expires: Option<Expiry> = value().example("2030-06-30T18:00Z").optional("never").since(13).public(),
+        expires: Option<Expiry> = value().example("2030-06-30T18:00Z").optional("never").public(),
         /// The token can [only create graph links](api.md#limited-tokens).
-        links_only: bool = value().default(false).since(13),
+        links_only: bool = value().default(false),
         /// The token sees [only the subscribers of these realms](api.md#limited-tokens).
         realms: Option<Vec<String>> = list_of(|realm: Realm| realm.0).example("reseller.example")
-            .optional("all subscribers").since(13).public(),
+            .optional("all subscribers").public(),
     }
 }
 

@@ -16,7 +16,7 @@ section! {
         /// Turns on [single sign-on](console.md#single-sign-on). A trusted proxy proves itself with this secret
         /// of at least 32 random characters.
         secret: Option<Secret> = secret("sso_secret_file", "sso", "proxy's secret").named("sso_secret")
-            .example("OUTPUT-OF-openssl-rand-hex-32-GOES-HERE").optional("off").since(13),
+            .example("OUTPUT-OF-openssl-rand-hex-32-GOES-HERE").optional("off"),
         /// The proxy's groups whose users get the role `read`.
         read_groups: Vec<String> = groups("sso_read_groups", "sales").personal(),
         /// The proxy's groups whose users get the role `support`.
@@ -69,7 +69,7 @@ impl Scalar for Group {
 }
 
 fn groups(key: &'static str, example: &'static str) -> Key<Vec<String>> {
-    list_of(|group: Group| group.0).named(key).example(example).unset("none", Vec::new()).since(13)
+    list_of(|group: Group| group.0).named(key).example(example).unset("none", Vec::new())
 }
 
 pub(super) fn rules(web: &WebConfig, s: &Section<'_>) {

@@ -110,12 +110,7 @@ pub(super) fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rej
         SccrqRejection::Refused(refusal) => {
             metrics.count(Counter::LacRefused);
             let remedy = match refusal.result.result {
-                stop_result::VERSION_UNSUPPORTED if l2tpv3_settings::is_supported(&shard.shared) => {
-                    ": check versions in its [[lac]]"
-                }
-                stop_result::VERSION_UNSUPPORTED => {
-                    ": check versions in its [[lac]]; L2TPv3 also needs session table version 10"
-                }
+                stop_result::VERSION_UNSUPPORTED => ": check versions in its [[lac]]",
                 _ => "",
             };
             throttled!(of Some(from.ip()) => warn, %from, result = holdfast_api::support::disconnect_reasons::describe_result_code(&refusal.result), "SCCRQ refused{remedy}");

@@ -13,7 +13,7 @@ use holdfast_protocol::Settings;
 use holdfast_protocol::iana::bearer;
 use holdfast_protocol::v3::Transport;
 
-use crate::engine::{ControlPlaneState, l2tpv3_settings};
+use crate::engine::ControlPlaneState;
 
 pub(super) fn profile(shared: &ControlPlaneState, lac: &LacConfig, from: SocketAddr) -> LacProfile {
     // Check `over_ip` here too: even if it is off, the sockets for IP protocol 115 may be open for a
@@ -21,9 +21,7 @@ pub(super) fn profile(shared: &ControlPlaneState, lac: &LacConfig, from: SocketA
     let has_transport = header::transport(&from) == Transport::Udp || shared.config.load().l2tp.over_ip;
     LacProfile {
         allows_v2: lac.versions.contains(&Version::V2),
-        allows_v3: lac.versions.contains(&Version::V3)
-            && has_transport
-            && l2tpv3_settings::is_supported(shared),
+        allows_v3: lac.versions.contains(&Version::V3) && has_transport,
         requires_digest: lac.require_digest,
         previous_secret: lac.previous_secret.as_ref().map(protocol_secret),
         name: lac.name.clone(),

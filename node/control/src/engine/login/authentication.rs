@@ -145,7 +145,6 @@ fn on_reply(
             policies: &policies,
             settings: &config.aaa.attributes,
             time: shared.wall_time(),
-            stores_quotas: crate::engine::quotas::are_storable(shared),
         },
     };
     let mut reading = reply::read(&packet, &info);

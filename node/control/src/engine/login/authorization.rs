@@ -63,7 +63,7 @@ pub(crate) fn grant(
     super::shared_addresses::admit(shared, ids, name, &mut granted)?;
     let duplicate = super::duplicate_logins::admit(shared, space, ids, name, &mut granted)?;
     profile_and_network_checks::check(shared, space, ids, &mut granted)?;
-    super::route_tags::admit(shared, space, &mut granted);
+    super::route_tags::report(shared, space, &granted);
     let claim = FixedAddressClaim {
         user: &granted.user,
         session: ids,

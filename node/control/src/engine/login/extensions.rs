@@ -6,11 +6,10 @@ use holdfast_lns::subscriber_profile::SubscriberProfile;
 
 use crate::engine::ControlPlaneState;
 
-/// Adds the sources of the rates and filters, and drops what the table cannot store yet. It must be called before the
+/// Adds the sources of the rates and filters. It must be called before the
 /// profile's policies are applied. `local` is the origin if RADIUS is not.
 pub(crate) fn complete(shared: &ControlPlaneState, profile: &mut SubscriberProfile, local: Origin) {
     let origin = if profile.identity.server_group.is_empty() { local } else { Origin::AccessAccept };
     let sources = sources::of_service(&shared.subscribers.policies.load(), &profile.service, origin);
     to_entry(sources).iter().for_each(|entry| profile.extensions.set(entry));
-    profile.extensions.restrict_to(shared.table.published().version());
 }

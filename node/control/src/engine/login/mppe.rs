@@ -1,6 +1,5 @@
 //! Decides whether a session uses MPPE, from its `[[lac]]`, its user and RADIUS.
 
-use holdfast_cluster::limits::MPPE_FROM;
 use holdfast_cluster::records::Why;
 use holdfast_lns::rows::mppe::{REJECT_WITHOUT_KEYS, lacks_keys};
 use holdfast_lns::session::LoginDenial;
@@ -36,19 +35,6 @@ pub(crate) fn decide(
     if mode == Mode::Required && lacks_keys(profile) {
         return Err(LoginDenial::new("Service not available", Why::RadiusUnusable, REJECT_WITHOUT_KEYS));
     }
-    profile.mppe = Some(supported(shared, mode)?);
+    profile.mppe = Some(mode);
     Ok(())
-}
-
-/// Returns `mode` if all cluster members support MPPE. Otherwise turns MPPE off, or denies a login that
-/// requires it, because a member of an older release would send the session's packets in clear text.
-pub(crate) fn supported(shared: &ControlPlaneState, mode: Mode) -> Result<Mode, LoginDenial> {
-    match mode {
-        mode if shared.table.published().version() >= MPPE_FROM => Ok(mode),
-        Mode::Required => {
-            let detail = "MPPE is required, but needs session table version 10; upgrade all members";
-            Err(LoginDenial::new("Service not available", Why::Misconfigured, detail))
-        }
-        _ => Ok(Mode::Off),
-    }
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use holdfast_aaa::FixedAddressClaim;
 use holdfast_aaa::prefixes::prefixes_of_row;
-use holdfast_cluster::limits::{LINES_PER_ADDRESS_MAX, MULTI_LINE_FROM};
+use holdfast_cluster::limits::LINES_PER_ADDRESS_MAX;
 use holdfast_cluster::records::{MultiLine, SessionRow, Why};
 use holdfast_dataplane::bond::BondMode;
 use holdfast_lns::rows::grant_row;
@@ -121,7 +121,7 @@ fn check_bond(
 }
 
 fn setting(shared: &ControlPlaneState, name: &[u8], profile: &SubscriberProfile) -> Option<Box<MultiLine>> {
-    let metric = profile.line.metric.filter(|_| shared.table.published().version() >= MULTI_LINE_FROM)?;
+    let metric = profile.line.metric?;
     let (config, users) = (shared.config.load(), shared.subscribers.users.load());
     let mut line = Box::<MultiLine>::default();
     (line.metric, line.is_named) = (metric, profile.line.group.is_some());

@@ -1,7 +1,6 @@
 //! Puts a login into its VRF, or rejects it.
 
 use holdfast_aaa::vrf::{self, VrfError};
-use holdfast_cluster::limits::VRFS_FROM;
 use holdfast_cluster::records::Why;
 use holdfast_config::{AddressSpace, Config};
 use holdfast_lns::session::LoginDenial;
@@ -31,9 +30,6 @@ fn pin(shared: &ControlPlaneState, ids: SessionIds, space: AddressSpace<'_>) -> 
     let index = shared.directory.vrfs();
     if space.config.vrfs.is_empty() && index.granted(ids).is_default() {
         return Ok(());
-    }
-    if space.vrf.is_some() && shared.table.published().version() < VRFS_FROM {
-        return Err(VrfError::NotFinalized);
     }
     let has_logged_in = shared.directory.session(ids.0, ids.1).is_some_and(|call| call.row.ppp.is_some());
     let is_same = (!has_logged_in || index.id(ids) == space.id()) && index.grant(ids, space.id());

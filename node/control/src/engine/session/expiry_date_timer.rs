@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::limits::EXPIRY_FROM;
 use holdfast_cluster::records::Reason;
 use holdfast_lns::rows::expiry;
-use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_ppp::Cause;
 
 use super::SessionEngine;
@@ -41,18 +39,5 @@ impl SessionEngine {
             core.give_reason(reason);
             core.close(now, Cause::SessionTimeout);
         });
-    }
-
-    /// Converts a login's expiry date to a session timeout if the session table's format version is too old
-    /// to store dates.
-    pub(super) fn make_expiry_storable(&self, profile: &mut SubscriberProfile) {
-        let shared = &self.shard.shared;
-        if shared.table.published().version() < EXPIRY_FROM
-            && let (Some(date), Some(core)) = (profile.expires_unix_s.take(), self.core())
-        {
-            let left_s = date.saturating_sub(shared.clock.unix().as_secs());
-            profile.session_timeout_s =
-                expiry::as_timeout(left_s, profile.session_timeout_s, core.row(), shared.now());
-        }
     }
 }

@@ -241,7 +241,6 @@ impl SessionEngine {
         };
         if let Ok(grant) = &mut decision {
             self.set_quota_base(&mut grant.profile);
-            self.make_expiry_storable(&mut grant.profile);
             decision = self.deduct_unbilled(&mut grant.profile).and(decision);
         }
         match decision {

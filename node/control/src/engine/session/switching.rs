@@ -7,7 +7,6 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::limits::{SEQUENCED_SWITCHING_FROM, SWITCHING_FROM};
 use holdfast_cluster::records::{Caller, NextLnsRow, Quota, Reason, SessionRow, Why};
 use holdfast_config::Config;
 use holdfast_io::inbound::is_terminate_request;
@@ -214,9 +213,8 @@ impl SessionEngine {
         targets: Vec<TargetLns>,
         request: &AuthRequest,
         terms: SwitchedSessionSettings,
-        mut stored: LoginExtensions,
+        stored: LoginExtensions,
     ) {
-        stored.restrict_to(self.shard.shared.table.published().version());
         self.trace(|| {
             let endpoints: Vec<_> = targets.iter().map(ToString::to_string).collect();
             SessionEvent::Words(format!("switching the session to {}", endpoints.join(" or ")))
@@ -241,17 +239,8 @@ impl SessionEngine {
             );
             return self.clear_switched(&denial.reason, &subscriber.user);
         }
-        let least = match row.sequencing_required {
-            true => SEQUENCED_SWITCHING_FROM,
-            false => SWITCHING_FROM,
-        };
-        let blocker = if shared.directory.passes().is_loop(row) {
-            Some("switching loop: the same call has come back from another LNS twice")
-        } else if shared.table.published().version() < least {
-            Some("a cluster member runs an older version that cannot switch this session")
-        } else {
-            None
-        };
+        let is_loop = shared.directory.passes().is_loop(row);
+        let blocker = is_loop.then_some("switching loop: the same call has come back from another LNS twice");
         if crate::engine::login::mppe::of_lac(&shared, self.tunnel) == holdfast_ppp::mppe::Mode::Required {
             let detail = holdfast_lns::rows::mppe::REJECT_SWITCHED;
             return self.clear_switched(&reason::of(Why::Misconfigured, detail), &subscriber.user);

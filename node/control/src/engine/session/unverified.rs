@@ -5,7 +5,6 @@ use std::time::Duration;
 use holdfast_aaa::radius::{Code, Packet};
 use holdfast_aaa::unverified;
 use holdfast_api::support::disconnect_reasons::OUTAGE_SESSION_ENDED;
-use holdfast_cluster::limits::UNVERIFIED_FROM;
 use holdfast_cluster::records::{Unverified, Why};
 use holdfast_config::{Config, LacConfig};
 use holdfast_lns::reason;
@@ -139,9 +138,6 @@ impl SessionEngine {
         let shared = &self.shard.shared;
         let is_trusted = |it: &TunnelIndexEntry| it.is_authenticated && lac.matches_address(it.peer.ip());
         match () {
-            () if shared.table.published().version() < UNVERIFIED_FROM => {
-                Some("the upgrade is not finalized")
-            }
             () if self.earlier_login().is_some() => Some("its call has had a proper session"),
             // A tunnel keeps its profile through a reload.
             () if shared.directory.read_tunnel(self.tunnel, is_trusted) != Some(true) => Some(

@@ -46,7 +46,7 @@ pub(super) fn call(
     let shared = &shard.shared;
     let may_call = runs_on_shard(shard, tunnel)
         && !shared.gate.departures.is_going(tunnel.group())
-        && blocking_reason(shared, site).is_none()
+        && blocking_reason(shared).is_none()
         && !is_called_by_peer(shared, site);
     let random = || shard.entropy.borrow_mut().next_u16();
     if may_call && attempts.backoff.dials(shard.now().monotonic, random()) {

@@ -50,7 +50,7 @@ pub fn grant(shared: &ControlPlaneState, name: &str) -> Result<AuthorizedLogin, 
         ipv4: site.ipv4.then_some(AddressAssignment::Pool(None)),
         link_prefix: site.ipv6.then_some(PrefixAssignment::Pool(None)),
         routes: site.routes.clone(),
-        mppe: Some(crate::engine::login::mppe::supported(shared, site.mppe.mode())?),
+        mppe: Some(site.mppe.mode()),
         service: ServiceSettings {
             policy: site.policy.clone().unwrap_or_default(),
             ..ServiceSettings::default()

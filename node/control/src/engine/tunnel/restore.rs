@@ -197,7 +197,10 @@ impl TunnelEngine {
             );
             self.run(|core, now| core.close(now, result, terminate_cause::NAS_ERROR));
         } else {
-            self.run(|core, now| core.rest_ids(now, &image.resting));
+            self.run(|core, now| {
+                core.rest_ids(now, &image.resting);
+                core.store_missing_nas_attributes(now);
+            });
         }
         if let Some(audit) = self.core.as_ref().and_then(|core| core.extension(None)) {
             self.run(|core, now| core.begin_audit(now, audit));

@@ -5,7 +5,6 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use holdfast_cluster::limits::RIDE_THROUGH_FROM;
 use holdfast_lns::ride_through::liveness_audit::{
     Action, SessionLivenessAudit, SubscriberActivity, gets_echoes,
 };
@@ -23,9 +22,7 @@ impl TunnelEngine {
     /// The latest period in which a member without a quorum may have acknowledged and discarded control
     /// messages (ride-through); `None` if no member can do that.
     pub(super) fn doubt_period(&self) -> Option<Range<Duration>> {
-        let shared = &self.shard.shared;
-        let is_possible = shared.cluster.is_some() && shared.table.published().version() >= RIDE_THROUGH_FROM;
-        is_possible.then(|| self.shard.ride_through.borrow().decision.doubt.clone())
+        self.shard.shared.cluster.is_some().then(|| self.shard.ride_through.borrow().decision.doubt.clone())
     }
 
     /// Skips the messages that this node or another member has discarded.

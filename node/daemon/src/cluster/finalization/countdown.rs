@@ -24,6 +24,9 @@ pub(crate) struct FinalizationReadiness {
     /// The time left on the member's countdown, or `None` if its `auto_finalize` is "never".
     pub remaining: Option<Duration>,
     pub obstacle: Option<FinalizationBlocker>,
+    /// Whether the member has started a new cluster with this release.
+    #[serde(default)]
+    pub is_founder: bool,
 }
 
 /// Why the upgrade cannot be finalized now. The most important reason sorts first.
@@ -54,9 +57,12 @@ pub(crate) type FinalizationPollResult = Result<AutoFinalizeTime, FinalizationBl
 pub(super) fn evaluate(
     answers: impl IntoIterator<Item = (NodeId, Result<FinalizationReadiness, FinalizationBlocker>)>,
 ) -> FinalizationPollResult {
+    let answers = Vec::from_iter(answers);
+    let is_new_cluster = answers.iter().all(|(_, answer)| answer.as_ref().is_ok_and(|it| it.is_founder));
     let each = answers.into_iter().map(|(node, answer)| match answer? {
         report if report.version < COMMAND_VERSION => Err(FinalizationBlocker::OlderRelease(node)),
         FinalizationReadiness { obstacle: Some(blocker), .. } => Err(blocker),
+        _ if is_new_cluster => Ok(AutoFinalizeTime::In(Duration::ZERO)),
         report => Ok(report.remaining.map_or(AutoFinalizeTime::Never(node), AutoFinalizeTime::In)),
     });
     let each: Vec<FinalizationPollResult> = each.collect();
@@ -176,9 +182,31 @@ mod tests {
     }
 
     #[test]
+    fn only_a_cluster_of_founders_is_finalized_at_once() {
+        let member = |is_founder| {
+            (
+                NODE,
+                Ok(FinalizationReadiness {
+                    version: COMMAND_VERSION,
+                    remaining: None,
+                    obstacle: None,
+                    is_founder,
+                }),
+            )
+        };
+        assert_eq!(evaluate([member(true), member(true)]), Ok(AutoFinalizeTime::In(Duration::ZERO)));
+        assert_eq!(evaluate([member(true), member(false)]), Ok(AutoFinalizeTime::Never(NODE)));
+    }
+
+    #[test]
     fn finalization_waits_for_the_least_ready_member() {
         let report = |version, seconds: Option<u64>| {
-            Ok(FinalizationReadiness { version, remaining: seconds.map(Duration::from_secs), obstacle: None })
+            Ok(FinalizationReadiness {
+                version,
+                remaining: seconds.map(Duration::from_secs),
+                obstacle: None,
+                is_founder: false,
+            })
         };
         let of = |first, second| evaluate([(NodeId::new(1), first), (NODE, second)]);
         let due = report(COMMAND_VERSION, Some(0));

@@ -3,7 +3,6 @@
 
 use holdfast_api::NodeStatus;
 use holdfast_cluster::Timers;
-use holdfast_cluster::limits::TIMERS_FROM;
 use holdfast_cluster::liveness::Health;
 use holdfast_members::ClusterTiming;
 
@@ -36,13 +35,12 @@ pub(super) fn stall_warning(node: &NodeStatus, health: Health) -> Option<String>
 
 /// Returns a warning if the failure timeout is too short for the round-trip times. The required timeout
 /// includes a margin, so the warning appears before calls fail.
-pub(super) fn failure_timeout_warning(timing: &ClusterTiming, table_version: u32) -> Option<String> {
+pub(super) fn failure_timeout_warning(timing: &ClusterTiming) -> Option<String> {
     let remedy = match () {
         () if timing.needed_timeout <= timing.timers.timeout() => return None,
         () if timing.needed_timeout > Timers::TIMEOUT_MAX => {
             "the members are too far apart, so move them closer together or check the network between them"
         }
-        () if table_version < TIMERS_FROM => "the timeout can change only after all members are upgraded",
         () => "the leader raises it as soon as the cluster has a quorum",
     };
     Some(format!(
@@ -61,16 +59,16 @@ mod tests {
 
     #[test]
     fn timers_that_are_too_short_are_reported_with_the_reason() {
-        let warning = |round_trip_ms, version| {
+        let warning = |round_trip_ms| {
             let timing = ClusterTiming {
                 needed_timeout: Timers::timeout_for(Duration::from_millis(round_trip_ms)),
                 ..ClusterTiming::default()
             };
-            failure_timeout_warning(&timing, version).unwrap_or_default()
+            failure_timeout_warning(&timing).unwrap_or_default()
         };
-        assert_eq!(warning(45, TIMERS_FROM - 1), "");
-        assert!(warning(50, TIMERS_FROM - 1).contains("all members are upgraded"));
-        assert!(warning(150, TIMERS_FROM).contains("of 800 ms, but the cluster uses 300 ms"));
-        assert!(warning(500, TIMERS_FROM).contains("too far apart"));
+        assert_eq!(warning(45), "");
+        assert!(warning(50).contains("the leader raises it"));
+        assert!(warning(150).contains("of 800 ms, but the cluster uses 300 ms"));
+        assert!(warning(500).contains("too far apart"));
     }
 }

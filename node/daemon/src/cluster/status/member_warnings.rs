@@ -51,7 +51,7 @@ pub(super) fn member_conditions(
             health_warnings::stall_warning(node, members.health(node.id))
         }))
         .chain(
-            health_warnings::failure_timeout_warning(&members.timing(), table_version)
+            health_warnings::failure_timeout_warning(&members.timing())
                 .map(|text| Code::FailureTimeout.with(text)),
         )
         .chain(members.route_warnings())

@@ -4,12 +4,10 @@
 use holdfast_aaa::coa::acl_merge::ReplacedFilterScopes;
 use holdfast_aaa::coa::{ErrorCause, NakReason, Request, immutable_attributes};
 use holdfast_aaa::radius::classification::ClassifiedAttribute;
-use holdfast_cluster::limits::{COA_REQUESTS_FROM, EXPIRY_FROM};
 use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_io::clock;
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
-use holdfast_lns::rows::{expiry, grant_row, quota};
+use holdfast_lns::rows::{grant_row, quota};
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::switching::relayed_avps;
 use holdfast_telemetry::metrics::{Counter, Limit};
@@ -34,7 +32,7 @@ pub(super) fn plan(
     let end = request.is_disconnect();
     let has_effect = end || !change.is_empty();
     let most = if end { SESSIONS_MAX } else { 1 };
-    if shared.table.published().version() >= COA_REQUESTS_FROM && !end {
+    if !end {
         change.request = request.mark();
     }
     if found.is_empty() {
@@ -80,8 +78,6 @@ pub(super) fn plan(
         &grant_row::service(current),
         &shared.engine.subscribers.policies.load(),
     )?;
-    make_expiry_storable(shared, &mut change, &found[0].1);
-    change.omit_needless(found.iter().map(|(_, row)| &**row));
     Ok((found, change))
 }
 
@@ -104,16 +100,4 @@ fn check_unchangeable_attributes(
     let refusal = NakReason::new(ErrorCause::UnsupportedAttribute, finding.to_string());
     report_attribute_findings(shared, request, &[finding]);
     Err(refusal)
-}
-
-/// Converts an expiry date to a session timeout if the session table's version is too old to store dates.
-fn make_expiry_storable(shared: &NodeHandles, change: &mut SessionSettingsChange, row: &SessionRow) {
-    if shared.table.published().version() < EXPIRY_FROM
-        && let Some(date) = change.expires_unix_s.take()
-    {
-        let current = row.ppp.as_ref().map_or(0, |ppp| ppp.session_timeout);
-        let timeout_s = change.session_timeout_s.unwrap_or(current);
-        let left_s = date.saturating_sub(clock::unix().as_secs());
-        change.session_timeout_s = Some(expiry::as_timeout(left_s, timeout_s, row, shared.engine.now()));
-    }
 }

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::policy::new_rates::{self, RateUpdate};
-use holdfast_api::{ApiError, AppliedRates, ErrorCode};
-use holdfast_cluster::limits::SERVICE_SOURCES_FROM;
+use holdfast_api::{ApiError, AppliedRates};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::session_commands;
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -25,10 +24,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Changes as many sessions as the time of one request allows.
 pub async fn apply_rates(backend: &crate::NodeBackend) -> Result<AppliedRates, ApiError> {
     let shared = &backend.shared;
-    if shared.table.published().version() < SERVICE_SOURCES_FROM {
-        let text = "no rates were changed: until the upgrade is finalized, sessions do not store which rates are from RADIUS";
-        return Err(ApiError::new(ErrorCode::NotYet, text));
-    }
     let (node, until) = (shared.clone(), Instant::now() + REQUEST_TIME);
     let (due, skipped) = holdfast_io::tasks::blocking(move || scan(&node)).await;
     let mut changed = 0;

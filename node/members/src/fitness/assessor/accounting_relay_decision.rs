@@ -59,7 +59,7 @@ impl FitnessAssessor {
     /// Whether another member has, or may soon report, an accounting server in this group.
     pub fn others_have_accounting_for(&self, group: &str) -> bool {
         let is_starting = self.started.is_none_or(|at| self.now < at + STARTUP_GRACE);
-        self.is_accounted_by_any(group, |is_older| is_starting && !is_older)
+        self.is_accounted_by_any(group, is_starting)
     }
 
     /// Whether another member has any accounting server.
@@ -85,7 +85,7 @@ impl FitnessAssessor {
         match self.choose_relay(group) {
             Some(node) => AccountingRoute::Through(node),
             None if is_known && self.others_have_accounting_for(group) => AccountingRoute::Hold,
-            None if !is_known && self.is_accounted_by_any(group, |_| true) => {
+            None if !is_known && self.is_accounted_by_any(group, true) => {
                 self.routes.held.insert(group.to_owned());
                 AccountingRoute::Hold
             }
@@ -129,7 +129,7 @@ impl FitnessAssessor {
         routes.held.retain(|group| {
             !self.inputs.reach.keys().any(|service| service.group == *group)
                 && self.choose_relay(group).is_none()
-                && self.is_accounted_by_any(group, |_| true)
+                && self.is_accounted_by_any(group, true)
         });
         self.routes = routes;
     }
@@ -139,13 +139,12 @@ impl FitnessAssessor {
     }
 
     /// Returns whether any other member has an accounting server in `group`. For a member that is down, its
-    /// last report applies. `assume` decides for a member without a report, given whether it runs an older
-    /// release.
-    fn is_accounted_by_any(&self, group: &str, assume: impl Fn(bool) -> bool) -> bool {
+    /// last report applies. `assume` decides for a member without a report.
+    fn is_accounted_by_any(&self, group: &str, assume: bool) -> bool {
         self.started.is_none()
-            || self.inputs.peers.iter().any(|(node, peer)| match self.reports.get(node) {
+            || self.inputs.peers.keys().any(|node| match self.reports.get(node) {
                 Some((_, note)) => note.accounts.contains(group),
-                None => assume(peer.is_older),
+                None => assume,
             })
     }
 

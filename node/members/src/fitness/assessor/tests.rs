@@ -94,7 +94,7 @@ impl TestCluster {
         let others = (0..3).filter(|other| *other != index);
         let peers = others.clone().map(|other| (id(other), self.nodes[other].peer)).collect();
         let (now, node) = (self.now, &mut self.nodes[index]);
-        if node.is_down || node.peer.is_older {
+        if node.is_down {
             return;
         }
         let view = FitnessInputs { peers, reach: node.client.reachability(now), ..node.view.clone() };
@@ -342,27 +342,6 @@ fn node_missing_a_filter_is_last_resort_not_unfit_if_others_lack_radius() {
     world.set_missing_filters(["a", "", ""]);
     assert_eq!(world.unfit(), NO_NODES);
     assert_eq!(world.nodes.map(|node| node.assessor.is_last_resort()), [true, false, false]);
-}
-
-#[test]
-fn node_lacking_filter_or_radius_is_unfit_if_older_members_may_have_it() {
-    let mixed = || {
-        let mut world = TestCluster::without_radius(&[0]);
-        world.nodes[1..].iter_mut().for_each(|node| node.peer.is_older = true);
-        world.advance(2);
-        assert_eq!(world.unfit(), NO_NODES);
-        world
-    };
-    let mut world = mixed();
-    world.set_missing_filters(["a", "", ""]);
-    assert_eq!(world.unfit(), NO_NODES, "equal digests mean that they lack it too");
-    world.nodes[1].peer.may_have_other_filters = true;
-    world.advance(2);
-    assert_eq!(world.unfit(), [0]);
-    let mut world = mixed();
-    assert_eq!(world.first().route_without_server(GROUP, false), AccountingRoute::Hold);
-    world.advance(2);
-    assert_eq!(world.unfit(), [0]);
 }
 
 #[test]

@@ -1,6 +1,4 @@
-//! Tests that datagram keys rotate only if both members announce that.
-
-use std::sync::Arc;
+//! Tests that datagram keys rotate, and that both members announce it.
 
 use holdfast_cluster::NodeId;
 use ring::aead::{Aad, Nonce};
@@ -12,7 +10,7 @@ use crate::peers::datagram::{DatagramKeys, Encryptor};
 use crate::peers::tls::ExpectedPeer;
 
 #[test]
-fn keys_rotate_unless_a_member_runs_an_older_release() {
+fn keys_rotate() {
     let world = TestCluster::new(2);
     let issued = world.authority.issue(NodeId::new(1), valid()).expect("a certificate");
     let credentials = world.credentials_with(&issued);
@@ -22,21 +20,18 @@ fn keys_rotate_unless_a_member_runs_an_older_release() {
         dialled: None,
         revoked: world.none_revoked(),
     };
-    for (is_client_new, is_server_new) in [(true, true), (true, false), (false, true)] {
-        let mut client = credentials.client_config(expected()).expect("valid");
-        let mut server = credentials.server_config(expected()).expect("valid");
-        Arc::make_mut(&mut client).alpn_protocols.retain(|_| is_client_new);
-        Arc::make_mut(&mut server).alpn_protocols.retain(|_| is_server_new);
-        let (near, far) = tokio::io::duplex(1 << 16);
-        let name = ServerName::IpAddress(world.address(1).ip().into());
-        let (client, server) =
-            (TlsConnector::from(client).connect(name, near), TlsAcceptor::from(server).accept(far));
-        let (client, server) =
-            runtime().block_on(async { tokio::try_join!(client, server) }).expect("a handshake");
-        let (sent, received) = (tags(client.get_ref().1), tags(server.get_ref().1));
-        assert_eq!(sent, received);
-        assert_eq!(sent[0] != sent[1], is_client_new && is_server_new);
-    }
+    let client = credentials.client_config(expected()).expect("valid");
+    let server = credentials.server_config(expected()).expect("valid");
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let name = ServerName::IpAddress(world.address(1).ip().into());
+    let (client, server) =
+        (TlsConnector::from(client).connect(name, near), TlsAcceptor::from(server).accept(far));
+    let (client, server) =
+        runtime().block_on(async { tokio::try_join!(client, server) }).expect("a handshake");
+    let (sent, received) = (tags(client.get_ref().1), tags(server.get_ref().1));
+    assert_eq!(sent, received);
+    assert_ne!(sent[0], sent[1]);
+    assert_eq!(client.get_ref().1.alpn_protocol(), Some(&b"holdfast/2"[..]));
 }
 
 /// Identifies the keys of the first and the last datagram of a lane.

@@ -32,7 +32,7 @@ use super::held::HeldProblems;
 use super::known_lacs::{GoneLac, KnownLacs};
 use super::mass_disconnects::MassDisconnects;
 use super::rules::{Census, Kind};
-use super::stored::{FILE, StoredProblems, WRITTEN_FROM};
+use super::stored::{FILE, StoredProblems};
 use super::{census, text};
 use crate::history::CallRecord;
 use crate::timeline::{self, Timeline};
@@ -249,9 +249,6 @@ impl OutageMonitor {
 
     /// Writes the file if its content has changed. Blocks.
     pub fn save(&self) {
-        if self.common.table.published().version() < WRITTEN_FROM {
-            return;
-        }
         let mut written = self.written.lock();
         let state = self.state.lock();
         let stored = StoredProblems {

@@ -12,8 +12,6 @@ use super::held::HeldProblems;
 use super::known_lacs::KnownLacs;
 
 pub(super) const FILE: &str = "problems";
-/// The table version from which the file is written. During a rollback, it would become out of date.
-pub(crate) const WRITTEN_FROM: u32 = 13;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredProblems {

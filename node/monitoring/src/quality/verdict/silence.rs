@@ -66,7 +66,7 @@ fn earlier_loss(line: &LineRecord, streak: ProbeStreak) -> f64 {
     (lost / probes.max(1.0)).clamp(EARLIER_LOSS.0, EARLIER_LOSS.1)
 }
 
-/// The reported streak. A member of an older release reports none, and whole bins then give an estimate.
+/// The reported streak. If no member reports one, whole bins give an estimate.
 fn streak(line: &LineRecord, now_s: u64) -> Option<ProbeStreak> {
     line.streak.or_else(|| {
         let recent = line.fine.0.range(now_s.saturating_sub(RECENT_S)..).map(|(_, bin)| *bin);

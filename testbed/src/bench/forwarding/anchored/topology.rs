@@ -54,12 +54,10 @@ pub(crate) struct ClusterTopology {
 
 /// The variants of a [`ClusterTopology`].
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ClusterOptions<'a> {
+pub(crate) struct ClusterOptions {
     pub has_fast_path: bool,
     /// Whether the link to member N also has 2001:db8:N::/64.
     pub has_ipv6: bool,
-    /// Another program for the last member.
-    pub last_program: Option<&'a Path>,
 }
 
 impl ClusterTopology {
@@ -85,7 +83,7 @@ impl ClusterTopology {
         program: &Path,
         cores: &CpuCoreAssignment,
         users: String,
-        options: ClusterOptions<'_>,
+        options: ClusterOptions,
     ) -> Result<Self> {
         let (outside, has_mesh) = (quiet_router("out")?, count == 2);
         let namespaces = (1..=count)
@@ -134,7 +132,6 @@ impl ClusterTopology {
                 launcher: namespace.pinned_launcher(&cores.server_list()),
                 ..Settings::default()
             };
-            let program = options.last_program.filter(|_| id == count).unwrap_or(program);
             let mut node = NodeUnderTest::with(program, &settings)?;
             node.daemon.spawn()?;
             let arrivals = InterfaceCounterReader::open(&outside, &format!("m{id}"))?;

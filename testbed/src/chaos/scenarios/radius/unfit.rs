@@ -106,8 +106,8 @@ pub(crate) fn without_filter(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// The first upgraded member lacks a filter, and then `[[radius]]`. The others, including the leader, run
-/// release 0.2.0.
-pub(crate) fn among_older_release(fixture: &mut ChaosFixture) -> Result<()> {
+/// the previous release.
+pub(crate) fn among_previous_release(fixture: &mut ChaosFixture) -> Result<()> {
     let leader = fixture.leader()?;
     let ([previous, new], victim, servers) =
         (fixture.bed.programs()?, fixture.busiest_among(|node| node != leader)?, servers());

@@ -66,13 +66,6 @@ fn unsupported_attribute_rejects_the_login_only_if_its_value_restricts() {
 }
 
 #[test]
-fn a_volume_of_4_gib_is_not_reported_as_unlimited() {
-    let login = login_with(false, "", &[(14559, 3, &[0; 4]), (14559, 23, &[0, 0, 0, 1])]);
-    login.assert_rejected_for("ChilliSpot-Max-Total-Gigawords");
-    assert!(login.reported.is_empty(), "{:?}", login.reported);
-}
-
-#[test]
 fn named_pool_overrides_an_all_zero_framed_ip_address() {
     for pool in [(0, 88, &b"p"[..]), cisco_av_pair("ip:addr-pool=p")] {
         let login = login("", &[(0, 8, &[0; 4]), (0, 9, &[255, 255, 255, 0]), pool]);

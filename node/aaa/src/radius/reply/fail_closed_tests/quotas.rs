@@ -3,7 +3,6 @@
 use holdfast_lns::rows::quota::QuotaLimits;
 
 use super::*;
-use crate::coa::ErrorCause;
 use crate::coa::change::parse_coa;
 
 const GIGAWORD: u64 = 1 << 32;
@@ -57,36 +56,25 @@ fn an_ignored_quota_stays_ignored() {
 }
 
 #[test]
-fn a_quota_rejects_the_login_until_the_table_can_store_it() {
-    login_with(false, "", &[(14988, 17, NINE)]).assert_rejected_for("Mikrotik-Total-Limit");
-    assert_eq!(login_with(false, "", &[(0, 227, ZERO), (0, 228, ONE)]).accepted().quota, None);
-}
-
-#[test]
 fn the_quota_of_a_switched_session_applies_or_rejects() {
     let switched = |quota| [(0, 67, &b"192.0.2.1"[..]), quota];
     assert_eq!(limits(FORWARD, &switched((14988, 17, NINE))), Some([0, 0, 9]));
     login(FORWARD, &switched((2011, 15, NINE))).assert_rejected_for("Huawei-Remanent-Volume");
-    let early = login_with(false, FORWARD, &switched((14988, 17, NINE)));
-    assert_eq!(early.accepted().quota, None);
-    assert_eq!(early.reported, ["Mikrotik-Total-Limit"]);
 }
 
 #[test]
-fn coa_sets_a_quota_only_if_the_table_can_store_it() {
-    let coa = |stores_quotas, value| {
+fn coa_sets_a_quota() {
+    let coa = |value| {
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
         builder.vendor(14988, 17, value);
         let bytes = builder.finish_request(b"s").expect("packet fits");
-        let context = AttributeContext { stores_quotas, ..AttributeContext::default() };
+        let context = AttributeContext::default();
         let change = parse_coa(&Packet::parse(&bytes).expect("well-formed"), context).change;
         change.map(|change| change.quota).map_err(|nak| nak.cause)
     };
     let total = |bytes| QuotaLimits { total: Some(bytes), ..QuotaLimits::default() };
-    assert_eq!(coa(true, NINE), Ok(Some(total(9))));
-    assert_eq!(coa(true, ZERO), Ok(Some(total(0))));
-    assert_eq!(coa(false, NINE), Err(ErrorCause::UnsupportedAttribute));
-    assert_eq!(coa(false, ZERO), Ok(None));
+    assert_eq!(coa(NINE), Ok(Some(total(9))));
+    assert_eq!(coa(ZERO), Ok(Some(total(0))));
 }
 
 #[test]

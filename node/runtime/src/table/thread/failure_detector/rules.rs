@@ -3,15 +3,11 @@
 use std::time::Duration;
 
 use holdfast_cluster::commands::Assign;
-use holdfast_cluster::limits::{TIMERS_FROM, WITNESS_LEAD_TICKS};
+use holdfast_cluster::limits::WITNESS_LEAD_TICKS;
 use holdfast_cluster::liveness::{self, Liveness, Reassign, View};
 use holdfast_cluster::{NodeId, Replica, Timers, replica};
 
 use super::LocalStatus;
-
-/// Upper limit for the failure timeout that paces Raft while members of an older release may be present.
-/// Their timers are fixed, so slower heartbeats would not be enough.
-const MIXED_VERSION_TIMEOUT_MAX: Duration = Duration::from_millis(800);
 
 /// Counts the ticks for which a witness has been the leader.
 #[derive(Debug, Default)]
@@ -41,10 +37,8 @@ pub(crate) fn update_view(liveness: &mut Liveness, now: Duration, replica: &Repl
 
 /// Adapts Raft's timers to the failure timeout that the members need. Returns the timers that the leader must propose.
 pub(crate) fn adapt_timers(liveness: &mut Liveness, now: Duration, replica: &mut Replica) -> Option<Timers> {
-    let is_stored = replica.table().version() >= TIMERS_FROM;
-    let most = if is_stored { Timers::TIMEOUT_MAX } else { MIXED_VERSION_TIMEOUT_MAX };
-    replica.set_needed_timeout(liveness.needed_timeout(now).min(most));
-    is_stored.then(|| liveness.next_timers(now)).flatten()
+    replica.set_needed_timeout(liveness.needed_timeout(now));
+    liveness.next_timers(now)
 }
 
 /// The command that carries out a failover.

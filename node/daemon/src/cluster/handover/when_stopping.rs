@@ -1,6 +1,5 @@
-//! Hands over all tunnel groups of a node that is about to stop, or is unfit to serve.
+//! Hands over all tunnel groups of a node that is about to stop.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
@@ -8,7 +7,7 @@ use holdfast_lns::handover_timing::{FINISH_TIMEOUT, TRANSFER_TIMEOUT};
 use holdfast_members::Members;
 use tokio::time::{Instant, sleep};
 
-use super::{POLL_INTERVAL, RETRY_INTERVAL, hand_over, successors};
+use super::{POLL_INTERVAL, hand_over, successors};
 use crate::cluster::drain_and_rebalance::shares;
 
 /// How long to wait for the notices of other nodes that are stopping at the same time. Those nodes must not
@@ -34,19 +33,4 @@ pub async fn hand_over_all_groups(shared: &NodeHandles, members: &Members) {
         sleep(POLL_INTERVAL).await;
     }
     sleep(RELAY_FLUSH_DELAY).await;
-}
-
-/// Hands over this node's groups while it is unfit to serve and the leader runs the previous release, which
-/// does not detect that state. Spawn it as a task.
-pub(crate) async fn hand_over_while_unfit(shared: Arc<NodeHandles>) {
-    let Some(members) = &shared.members else { return };
-    let published = shared.table.published();
-    loop {
-        sleep(RETRY_INTERVAL).await;
-        if members.is_unfit(published.me())
-            && members.agreements().is_before_fitness(published.status().leader_id)
-        {
-            hand_over_all_groups(&shared, members).await;
-        }
-    }
 }
