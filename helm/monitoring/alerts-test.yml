@@ -176,7 +176,7 @@ tests:
           - exp_labels: {severity: warning, job: paused}
             exp_annotations:
               summary: "An upgrade has not been finalized for a week, and has no deadline"
-              description: "Its new features are unavailable. Run holdfast status for the reason, then holdfast cluster finalize."
+              description: "The session table keeps its old format. Run holdfast status for the reason, then holdfast cluster finalize."
   - name: a cluster is almost full
     interval: 1m
     input_series:

@@ -202,7 +202,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "An upgrade has not been finalized for a week, and has no deadline"
-          description: "Its new features are unavailable. Run holdfast status for the reason, then holdfast cluster finalize."
+          description: "The session table keeps its old format. Run holdfast status for the reason, then holdfast cluster finalize."
       - alert: HoldfastCertificateEnds
         expr: holdfast_certificate_ends_soon == 1
         # cert-manager renews a certificate at the time when this condition starts, so allow time for the renewal.
