@@ -492,8 +492,13 @@ fn long_pauses_of_one_node_do_not_slow_down_the_failovers_of_the_others() -> Out
 
 /// One node learns of a handover late, and still relays to the former owner.
 fn call_during_a_handover(bug: Option<Bug>) -> Outcome {
-    let setup =
-        SimulationParams { lacs: 32, subscribers: 2, vendor: Some(VendorProfile::CISCO), ..plain(bug) };
+    let setup = SimulationParams {
+        seed: 2,
+        lacs: 32,
+        subscribers: 2,
+        vendor: Some(VendorProfile::CISCO),
+        ..plain(bug)
+    };
     let mut script = Script::start_with_one_line(setup)?;
     script.world.end_faults();
     script.fault(Fault::EcmpRehash, 10_000)?;
