@@ -11,6 +11,10 @@ use holdfast_host::toolchain::{current_profile, target_dir, workspace};
 /// The commit to which an upgrade can be rolled back.
 pub const PREVIOUS_RELEASE: &str = "50d8bc7";
 
+/// The `quick` profile for earlier releases, which are built only once.
+const QUICK_PROFILE: [&str; 5] =
+    ["inherits='release'", "opt-level=1", "lto='off'", "debug=false", "incremental=false"];
+
 /// Returns `given`, or else builds the daemon from this workspace with the running executable's profile.
 pub fn find_or_build(given: Option<&Path>) -> io::Result<PathBuf> {
     find_or_build_in(&current_profile(), given)
@@ -59,6 +63,7 @@ pub fn build_release(commit: &str) -> io::Result<PathBuf> {
     }
     build(
         build_command(&current_profile())
+            .args(QUICK_PROFILE.map(|setting| format!("--config=profile.quick.{setting}")))
             .current_dir(sources)
             .arg("--target-dir")
             .arg(directory.join("target")),
