@@ -3,25 +3,64 @@
 use std::path::PathBuf;
 use std::{env, fs};
 
+use protox::prost_reflect::prost_types::field_descriptor_proto::Label;
+
 /// The extra row field of a build with `--cfg holdfast_next`, which imitates a future release for upgrade
 /// tests.
 const NEXT_FIELD: &str =
     "// Version of the table in which an owner last wrote the row.\n  uint32 written_in = 1000;\n";
 
+/// Messages that few rows have. They are boxed, because the table has many rows.
+const BOXED: &[(&str, &[&str])] = &[
+    ("TunnelRow", &["v3", "original"]),
+    ("TunnelNotes", &["nas"]),
+    ("SessionRow", &["site", "next_lns", "coa_requests", "pseudowire", "ethernet", "nas", "original"]),
+    ("PppRow", &["ipcp", "ipv6cp", "mppe"]),
+    ("Grant", &["vrf", "multi_line", "quota", "unverified"]),
+];
+
+/// Messages whose absence means the same as their default, and that therefore need no `Option`.
+const ALWAYS_PRESENT: &[(&str, &[&str])] = &[
+    ("TunnelRow", &["notes"]),
+    ("SessionRow", &["grant", "marks"]),
+    ("Grant", &["service", "identity"]),
+    ("Route", &["network"]),
+];
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");
-    let sources =
-        ["records.proto", "commands.proto", "snapshot.proto", "log.proto", "datagrams.proto", "peer.proto"];
+    let sources = ["commands.proto", "snapshot.proto", "log.proto", "datagrams.proto", "peer.proto"];
     let mut dirs = vec![PathBuf::from("proto")];
     if env::var_os("CARGO_CFG_HOLDFAST_NEXT").is_some() {
         dirs.insert(0, next_records()?);
     }
-    let files = protox::compile(sources, dirs)?;
-    prost_build::Config::new()
-        // Boxed to save memory: the table has many rows, and few of them belong to a site-to-site tunnel.
-        .boxed(".holdfast.records.SessionRow.site")
+    let mut files = protox::compile(sources, dirs)?;
+    let mut config = prost_build::Config::new();
+    let records = files.file.iter_mut().filter(|file| file.package() == "holdfast.records");
+    for message in records.flat_map(|file| &mut file.message_type) {
+        let name = message.name().to_owned();
+        for field in &mut message.field {
+            let path = format!(".holdfast.records.{name}.{}", field.name());
+            let is_in = |list: &[(&str, &[&str])]| {
+                list.iter().any(|(message, fields)| *message == name && fields.contains(&field.name()))
+            };
+            if is_in(BOXED) {
+                config.boxed(&path);
+            } else if is_in(ALWAYS_PRESENT) {
+                field.set_label(Label::Required);
+            }
+            if name == "Grant" {
+                let is_simple = field.proto3_optional();
+                let rule = if is_simple { r#"skip_serializing_if = "Option::is_none""# } else { "skip" };
+                config.field_attribute(&path, format!("#[serde({rule})]"));
+            }
+        }
+    }
+    let serde = "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]";
+    config
+        .message_attribute(".holdfast.records.Grant", serde)
         // These types can hold keys, which `Debug` must not print.
-        .skip_debug([".holdfast.records.NcpRow", ".holdfast.records.ExtensionEntry"])
+        .skip_debug([".holdfast.records.MppeKeys", ".holdfast.records.Original", ".holdfast.v17.NcpRow"])
         .compile_fds(files)?;
     Ok(())
 }

@@ -14,8 +14,8 @@ use holdfast_cluster::commands::{
 };
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::records::{
-    NcpRow, PppRow, Prefix, QueuedMessage, Service, SessionRow, SessionState, SocketAddress, TunnelRow,
-    TunnelState,
+    Grant, NcpRow, PppRow, Prefix, QueuedMessage, Service, SessionRow, SessionState, SocketAddress,
+    TunnelRow, TunnelState,
 };
 use holdfast_cluster::{ApplyResult, NodeId, Output, Replica, ReplicaConfig, Table};
 use prost::Message;
@@ -184,10 +184,9 @@ fn session_row(tunnel: u16, session: u16) -> SessionRow {
     let number = u32::from(tunnel) * u32::from(SESSIONS_PER_TUNNEL) + u32::from(session);
     let address = Ipv4Addr::from(0x6440_0000 + number);
     let ncp = NcpRow {
-        protocol: 0x8021,
         open: true,
         request_id: 1,
-        request_hash: vec![0; 16],
+        request_hash: u64::MAX,
         local: vec![192, 0, 2, 1],
         peer: address.octets().to_vec(),
         dns: vec![vec![192, 0, 2, 53], vec![192, 0, 2, 54]],
@@ -200,11 +199,14 @@ fn session_row(tunnel: u16, session: u16) -> SessionRow {
         peer_mru: 1492,
         auth_method: 0xc22305,
         user: format!("subscriber{number}@isp.example.net").into_bytes(),
-        ncps: vec![ncp],
+        ipcp: Some(Box::new(ncp)),
+        ..PppRow::default()
+    };
+    let grant = Grant {
         addresses: vec![Prefix::host(address.into())],
         classes: vec![vec![0; 16]],
-        service: Some(Service { policy: "residential".to_owned(), ..Service::default() }),
-        ..PppRow::default()
+        service: Service { policy: "residential".to_owned(), ..Service::default() },
+        ..Grant::default()
     };
     SessionRow {
         session_id: u32::from(session) + 1,
@@ -217,6 +219,7 @@ fn session_row(tunnel: u16, session: u16) -> SessionRow {
         rx_speed: 40_000_000,
         acct_session_id: format!("{number:016x}"),
         ppp: Some(ppp),
+        grant,
         ..SessionRow::default()
     }
 }

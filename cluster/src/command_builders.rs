@@ -1,12 +1,15 @@
 //! Wraps each kind of command in a [`Command`].
 
-use crate::commands::{self, Command, ExtensionChange, command};
+use holdfast_protocol::TunnelId;
+
+use crate::commands::{self, Command, command};
+use crate::ids::tunnel_id;
 
 macro_rules! into_command {
     ($($name:ident),*) => {
         $(impl From<commands::$name> for Command {
             fn from(command: commands::$name) -> Self {
-                Self { kind: Some(command::Kind::$name(command)), extensions: Vec::new() }
+                Self { kind: Some(command::Kind::$name(command)), ..Self::default() }
             }
         })*
     };
@@ -27,15 +30,22 @@ into_command!(
 );
 
 impl Command {
-    /// Attaches changes of extension lists to a `CreateTunnel` or `ChangeTunnel`.
-    pub fn with_extensions(self, extensions: Vec<ExtensionChange>) -> Self {
-        Self { extensions, ..self }
+    /// The tunnel that the command creates, changes or removes.
+    pub(crate) fn tunnel(&self) -> Option<TunnelId> {
+        tunnel_id(match self.kind.as_ref()? {
+            command::Kind::CreateTunnel(create) => create.row.as_ref()?.tunnel_id,
+            command::Kind::CreateTunnelV17(create) => create.row.as_ref()?.tunnel_id,
+            command::Kind::ChangeTunnel(change) => change.tunnel_id,
+            command::Kind::ChangeTunnelV17(change) => change.tunnel_id,
+            command::Kind::Reclaim(reclaim) => reclaim.tunnel_id,
+            command::Kind::RemoveTunnel(remove) => remove.tunnel_id,
+            _ => return None,
+        })
     }
 }
 
 impl commands::Finalize {
-    /// Returns a command that also backdates the given Accounting Stops. If `times` is not empty, the table
-    /// version must be at least [`crate::limits::RIDE_THROUGH_FROM`].
+    /// Returns a command that also backdates the given Accounting Stops.
     pub fn with_stop_times(self, times: Vec<commands::StopTime>) -> Command {
         if times.is_empty() {
             return self.into();

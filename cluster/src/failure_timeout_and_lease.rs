@@ -148,7 +148,7 @@ impl Timers {
 
 impl From<Timers> for Command {
     fn from(timers: Timers) -> Self {
-        Self { kind: Some(Kind::SetTimers(timers.to_row())), extensions: Vec::new() }
+        Self { kind: Some(Kind::SetTimers(timers.to_row())), ..Self::default() }
     }
 }
 

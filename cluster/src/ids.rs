@@ -1,4 +1,4 @@
-//! Typed IDs for nodes, epochs and tunnel generations, and typed accessors for the raw fields of rows.
+//! Typed IDs for nodes, epochs and tunnel generations, and typed accessors for the IDs and addresses in rows.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -9,7 +9,7 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use serde::{Deserialize, Serialize};
 
 use crate::commands::{PutSession, RemoveSession, SessionChange, SessionKey, session_change};
-use crate::records::{Caller, PppRow, Prefix, SessionRow, SocketAddress, TunnelRow};
+use crate::records::{Caller, Prefix, SessionRow, SocketAddress, TunnelRow};
 
 /// Converts a stored tunnel ID. Returns `None` if it is 0 or exceeds 16 bits.
 pub(crate) fn tunnel_id(value: u32) -> Option<TunnelId> {
@@ -176,46 +176,9 @@ impl SessionRow {
         session_id(self.session_id)
     }
 
-    /// Whether a network protocol is open, so that user data may flow.
-    pub fn is_open(&self) -> bool {
-        self.ppp.as_ref().is_some_and(PppRow::is_open)
-    }
-
-    /// Returns whether no PPP negotiation is pending locally: the session is open, or is the outbound leg of
-    /// a switched session.
-    pub fn is_settled(&self) -> bool {
-        self.is_open() || self.caller.is_some()
-    }
-
     /// For the outbound leg of a switched session, returns the IDs of the inbound leg.
     pub fn caller(&self) -> Option<SessionIds> {
         self.caller.as_ref()?.ids()
-    }
-
-    /// Frees the spare capacity left by decoding, because the table holds many long-lived rows.
-    pub(crate) fn shrink(&mut self) {
-        let Some(ppp) = &mut self.ppp else {
-            return;
-        };
-        reallocate_exact(&mut ppp.addresses);
-        reallocate_exact(&mut ppp.routes);
-        reallocate_exact(&mut ppp.classes);
-        ppp.shrink_protocols();
-    }
-
-    /// Returns the authenticated user name, or `None` if there was no authentication.
-    pub fn user(&self) -> Option<&[u8]> {
-        self.ppp.as_ref().map(|ppp| ppp.user.as_slice()).filter(|user| !user.is_empty())
-    }
-}
-
-/// Frees the spare capacity of a vector. Unlike `shrink_to_fit`, this also works with an allocator that keeps
-/// a block unless it shrinks by more than half.
-pub(crate) fn reallocate_exact<T>(items: &mut Vec<T>) {
-    if items.capacity() > items.len() {
-        let mut exact = Vec::with_capacity(items.len());
-        exact.append(items);
-        *items = exact;
     }
 }
 

@@ -1,7 +1,7 @@
 //! The session table, replicated with Raft.
 //!
 //! * [`records`] and [`commands`]: the rows of the table, and the commands that change them.
-//! * [`extensions`] and [`overloaded`]: row state for which the generated types have no field.
+//! * [`migrate`]: the encoding and the rules of table versions up to 17.
 //! * [`table`]: the deterministic state machine. `apply` accepts or refuses each command and emits effects.
 //! * [`replica`]: the Raft driver. It takes proposals, and returns their results and effects in order.
 //! * [`log`]: the Raft log and snapshots on disk.
@@ -17,13 +17,12 @@
 
 #![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types))]
 
-pub mod extensions;
 pub mod hold;
 pub mod limits;
 pub mod liveness;
 #[allow(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod log;
-pub mod overloaded;
+pub mod migrate;
 pub mod panics;
 pub mod reachability;
 pub mod replica;
@@ -32,13 +31,18 @@ pub mod table;
 mod command_builders;
 mod failure_timeout_and_lease;
 mod ids;
+mod rows;
 #[cfg(test)]
 mod testing;
 
 pub use failure_timeout_and_lease::Timers;
 pub use ids::{Epoch, Generation, Initiator, NodeId};
 pub use replica::{Output, Replica, ReplicaConfig, ReplicaError};
+pub use rows::Undecodable;
 pub use table::{AddressRefusal, ApplyResult, Effect, Refusal, Table};
+
+// The generated code expects all packages in one module.
+use migrate::v17;
 
 /// The rows of the table (proto/records.proto).
 #[allow(clippy::all)]

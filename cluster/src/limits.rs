@@ -53,16 +53,9 @@ pub const SESSION_CHANGES_MAX: usize = 256;
 /// evicted. While all entries are still in hold-down, new addresses are refused.
 pub(crate) const RELEASES_MAX: usize = 1_048_576;
 
-/// Maximum number of pending accounting records before table version 11; see [`outbox_max`]. At the limit,
-/// the subscriber line with the most pending records loses its oldest, and `Table::accounting_dropped` counts
-/// it.
-pub(crate) const OUTBOX_MAX: usize = 262_144;
-
-/// Returns the maximum number of pending accounting records for a table version. From version 11 on, the
-/// Stops of all sessions fit.
-pub const fn outbox_max(version: u32) -> usize {
-    if version >= MASS_REDIAL_FROM { SESSIONS_MAX.next_power_of_two() } else { OUTBOX_MAX }
-}
+/// Maximum number of pending accounting records, which fits the Stops of all sessions. At the limit, the subscriber
+/// line with the most pending records loses its oldest, and `Table::accounting_dropped` counts it.
+pub const OUTBOX_MAX: usize = SESSIONS_MAX.next_power_of_two();
 
 /// Maximum number of cluster members, including learners. More are refused.
 pub const MEMBERS_MAX: usize = 9;

@@ -12,7 +12,6 @@ use holdfast_protocol::TunnelId;
 
 use crate::commands::Command;
 use crate::commands::command::Kind;
-use crate::ids::tunnel_id;
 use crate::table::Effect;
 
 /// A longer panic message is truncated to this many characters. A failed assertion can print whole rows.
@@ -111,12 +110,11 @@ pub(crate) fn note_entry(effects: usize) {
 
 /// Records that a command is about to be applied. `effects` is the current length of the effect list.
 pub(crate) fn note_command(index: u64, command: &Command, effects: usize) {
-    let described = command.kind.as_ref().map(describe);
     let position = Position {
         stage: Stage::Apply,
         index: Some(index),
-        command: described.map(|(name, _)| name),
-        tunnel: described.and_then(|(_, tunnel)| tunnel_id(tunnel?)),
+        command: command.kind.as_ref().map(name),
+        tunnel: command.tunnel(),
     };
     TRAIL.with_borrow_mut(|trail| {
         trail.position = position;
@@ -151,21 +149,21 @@ std::thread_local! {
 }
 
 /// The name of a command, and its tunnel.
-fn describe(kind: &Kind) -> (&'static str, Option<u32>) {
+fn name(kind: &Kind) -> &'static str {
     match kind {
-        Kind::CreateTunnel(create) => ("CreateTunnel", create.row.as_ref().map(|row| row.tunnel_id)),
-        Kind::ChangeTunnel(change) => ("ChangeTunnel", Some(change.tunnel_id)),
-        Kind::Reclaim(reclaim) => ("Reclaim", Some(reclaim.tunnel_id)),
-        Kind::RemoveTunnel(remove) => ("RemoveTunnel", Some(remove.tunnel_id)),
-        Kind::Take(_) => ("Take", None),
-        Kind::Assign(_) => ("Assign", None),
-        Kind::Move(_) => ("Move", None),
-        Kind::Tick(_) => ("Tick", None),
-        Kind::Raise(_) => ("Raise", None),
-        Kind::Acknowledge(_) => ("Acknowledge", None),
-        Kind::Finalize(_) | Kind::FinalizeBackdated(_) => ("Finalize", None),
-        Kind::SetTimers(_) => ("SetTimers", None),
-        Kind::ChangeSharedNetworks(_) => ("ChangeSharedNetworks", None),
+        Kind::CreateTunnel(_) | Kind::CreateTunnelV17(_) => "CreateTunnel",
+        Kind::ChangeTunnel(_) | Kind::ChangeTunnelV17(_) => "ChangeTunnel",
+        Kind::Reclaim(_) => "Reclaim",
+        Kind::RemoveTunnel(_) => "RemoveTunnel",
+        Kind::Take(_) => "Take",
+        Kind::Assign(_) => "Assign",
+        Kind::Move(_) => "Move",
+        Kind::Tick(_) => "Tick",
+        Kind::Raise(_) => "Raise",
+        Kind::Acknowledge(_) => "Acknowledge",
+        Kind::Finalize(_) | Kind::FinalizeBackdated(_) => "Finalize",
+        Kind::SetTimers(_) => "SetTimers",
+        Kind::ChangeSharedNetworks(_) => "ChangeSharedNetworks",
     }
 }
 

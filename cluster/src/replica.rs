@@ -52,7 +52,6 @@ use std::time::Duration;
 
 use prost::Message;
 
-use crate::extensions::Extensions;
 use crate::ids::NodeId;
 
 pub use batcher::ProposeError;
@@ -211,8 +210,6 @@ pub struct Replica {
     /// Committed, and not applied yet.
     unapplied: VecDeque<Committed>,
     outputs: VecDeque<Output>,
-    /// One list for each effect in `outputs`.
-    effect_extensions: VecDeque<Extensions>,
     /// The applied index at the last time that `outputs` was empty.
     delivered: u64,
     /// The nodes that lost their tunnel groups through a failover; see [`Self::take_fenced`].
@@ -307,7 +304,6 @@ impl Replica {
             sequence: 0,
             unapplied: committed.into(),
             outputs: VecDeque::new(),
-            effect_extensions: VecDeque::new(),
             delivered: 0,
             fenced: Vec::new(),
             needed_timeout: Duration::ZERO,
@@ -329,13 +325,6 @@ impl Replica {
 
     /// Queues a command. Its result will carry `token`. Call `advance` after queuing all available commands.
     pub fn propose(&mut self, token: u64, command: Command) -> Result<(), ProposeError> {
-        // Refuse row extensions that the table version does not allow before they enter the log. A member of
-        // an earlier release would skip them and accept the rest of the command.
-        if let Err(refusal) = self.table.check_extensions(&command) {
-            let result = ApplyResult::Refused(refusal);
-            self.outputs.push_back(Output::Applied { token, result });
-            return Ok(());
-        }
         // A new cluster distributes its groups evenly only if the table version is raised before the first
         // `Assign`.
         if matches!(&command.kind, Some(Kind::Assign(assign)) if assign.from == NodeId::NONE.get()) {
@@ -416,7 +405,6 @@ impl Replica {
                 self.table = *table;
                 self.table.leave_addresses_unchecked(unchecked);
                 self.outputs.push_back(Output::Effect(Effect::TableReplaced));
-                self.effect_extensions.push_back(Extensions::default());
             }
             Some(Committed::Members(members)) => self.outputs.push_back(Output::Members(members)),
         }
@@ -452,14 +440,7 @@ impl Replica {
 
     /// The next output.
     pub fn poll_output(&mut self) -> Option<Output> {
-        self.poll_output_and_extensions().map(|(output, _)| output)
-    }
-
-    /// The next output, and for an effect the extensions of its row right after the command.
-    pub fn poll_output_and_extensions(&mut self) -> Option<(Output, Extensions)> {
-        let output = self.outputs.pop_front()?;
-        let list = self.effect_extensions.pop_front_if(|_| matches!(output, Output::Effect(_)));
-        Some((output, list.unwrap_or_default()))
+        self.outputs.pop_front()
     }
 
     /// Disables the table's check for address conflicts. The simulation must detect this planted bug.
@@ -575,9 +556,7 @@ impl Replica {
             _ => None,
         };
         let assigns: Vec<_> = batch.commands.iter().enumerate().filter_map(declared_down).collect();
-        let results = self.table.apply_observed(index, batch, &mut effects, |table, effects| {
-            self.effect_extensions.extend(effects.iter().map(|effect| table.extensions_of(effect)));
-        });
+        let results = self.table.apply(index, batch, &mut effects);
         let accepted = assigns.into_iter().filter(|(at, _)| results[*at].is_accepted());
         self.fenced = accepted.map(|(_, node)| node).collect();
         self.outputs.extend(effects.into_iter().map(Output::Effect));

@@ -46,9 +46,9 @@ pub(crate) use snapshot_image::{ImageParts, TableImage};
 pub use snapshot_restore::Restore;
 pub(crate) use snapshot_restore::RestoreError;
 
-use crate::extensions::Extensions;
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::{Epoch, Generation, NodeId};
+use crate::migrate::Rules;
 use crate::records::{Prefix, SessionRow, TunnelRow};
 use vrf_addresses::{DEFAULT_VRF, VrfAddresses};
 
@@ -63,11 +63,10 @@ pub struct Ownership {
     pub incarnation: u64,
 }
 
-/// A tunnel's row, extension list and sessions.
+/// A tunnel's row and sessions.
 #[derive(Clone, Debug)]
 pub struct Tunnel {
     pub(crate) row: Arc<TunnelRow>,
-    pub(crate) extensions: Extensions,
     pub(crate) sessions: BTreeMap<SessionId, Session>,
     /// Session IDs in hold-down (not yet reusable), each with the time of its release in table time: the
     /// replicated clock of [`Table::now_ms`].
@@ -78,7 +77,6 @@ pub struct Tunnel {
 #[derive(Clone, Debug)]
 pub struct Session {
     pub(crate) row: Arc<SessionRow>,
-    pub(crate) extensions: Extensions,
     /// The last version of the row in which the session was open. Set between the Accounting Start and Stop.
     pub(crate) accounted: Option<Arc<SessionRow>>,
     pub(crate) replaced: bool,
@@ -107,8 +105,6 @@ pub struct Table {
     outbox: accounting_outbox::Outbox,
     /// The address index. Except for released addresses, it is derived from the rows.
     addresses: VrfAddresses,
-    /// The extension lists of the sessions that the last log entry has removed. Snapshots do not contain them.
-    just_removed: BTreeMap<(TunnelId, SessionId), Extensions>,
     /// Index of the half-open tunnels, derived from the rows.
     half_open: BTreeMap<PeerTunnelKey, TunnelId>,
     /// Derived from the rows.
@@ -139,7 +135,6 @@ impl Table {
             hold_down: BTreeMap::new(),
             outbox: accounting_outbox::Outbox::default(),
             addresses: VrfAddresses::default(),
-            just_removed: BTreeMap::new(),
             half_open: BTreeMap::new(),
             session_count: 0,
         }
@@ -171,6 +166,10 @@ impl Table {
     /// yet: older members would drop them, and the tables would diverge.
     pub fn version(&self) -> u32 {
         self.version
+    }
+
+    pub(crate) fn rules(&self) -> Rules {
+        Rules::of(self.version)
     }
 
     /// Returns the cluster generation. It starts at 0 and increases with each recovery
@@ -321,12 +320,6 @@ impl Table {
         self.outbox.records().get(&sequence)
     }
 
-    /// Returns the [`NasAttributes`](crate::records::NasAttributes) and the [`Vrf`] of a pending accounting record, or
-    /// `None` if it has neither.
-    pub fn pending_extensions(&self, sequence: u64) -> Option<&Extensions> {
-        self.outbox.extensions().get(&sequence)
-    }
-
     /// Returns the total number of accounting records that were dropped because the outbox was full.
     pub fn accounting_dropped(&self) -> u64 {
         self.outbox.dropped
@@ -342,23 +335,6 @@ impl Tunnel {
     /// A session row.
     pub fn session(&self, session: SessionId) -> Option<&Arc<SessionRow>> {
         self.sessions.get(&session).map(|session| &session.row)
-    }
-
-    /// The extension list of the tunnel's row. [`Effect::TunnelChanged`] announces its changes.
-    pub fn extensions(&self) -> &Extensions {
-        &self.extensions
-    }
-
-    /// The extension list of a session's row. [`Effect::SessionChanged`] announces its changes.
-    pub fn session_extensions(&self, session: SessionId) -> Option<&Extensions> {
-        self.sessions.get(&session).map(|session| &session.extensions)
-    }
-
-    /// All session rows with their extension lists, by ID.
-    pub fn sessions_with_extensions(
-        &self,
-    ) -> impl Iterator<Item = (SessionId, &Arc<SessionRow>, &Extensions)> {
-        self.sessions.iter().map(|(id, session)| (*id, &session.row, &session.extensions))
     }
 
     /// Returns all session rows, sorted by ID.

@@ -6,15 +6,16 @@ use std::net::Ipv4Addr;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use crate::commands::{
-    ChangeTunnel, Command, CommandBatch, CreateTunnel, PutSession, RemoveSession, Take, Tick,
+    ChangeTunnel, Command, CommandBatch, CreateTunnel, PutSession, Raise, RemoveSession, Take, Tick,
 };
 use crate::ids::{Epoch, Generation, NodeId};
+use crate::limits::COMMAND_VERSION;
+use crate::migrate;
 use crate::records::{
-    NcpRow, PppRow, Prefix, QueuedMessage, SessionRow, SessionState, SocketAddress, TunnelRow, TunnelState,
+    Grant, NcpRow, PppRow, Prefix, QueuedMessage, SessionRow, SessionState, SocketAddress, TunnelRow,
+    TunnelState,
 };
-use crate::table::{ApplyResult, Effect, Table};
-
-pub(crate) const IPCP: u32 = 0x8021;
+use crate::table::{ApplyResult, Effect, Refusal, Restore, Table};
 
 /// A table under test, with its last log index and the effects of the last command.
 #[derive(Clone)]
@@ -38,14 +39,24 @@ pub(crate) fn by_node<const N: usize>(pairs: [(u64, u64); N]) -> BTreeMap<NodeId
 impl TableFixture {
     /// Creates a table in which node 1 owns all groups.
     pub(crate) fn new() -> Self {
+        Self::empty_at(COMMAND_VERSION)
+    }
+
+    pub(crate) fn empty_at(version: u32) -> Self {
         let mut bench = Self { table: Table::new(), effects: Vec::new(), index: 0 };
+        let commands = vec![Raise { version }.into()];
+        bench.table.apply(0, CommandBatch { commands, ..CommandBatch::default() }, &mut Vec::new());
         assert!(bench.run(take(0..256, 1, 1)).is_accepted());
         bench
     }
 
     /// Creates a table with one established tunnel.
     pub(crate) fn with_tunnel(id: u16) -> Self {
-        let mut bench = Self::new();
+        Self::at_version(COMMAND_VERSION, id)
+    }
+
+    pub(crate) fn at_version(version: u32, id: u16) -> Self {
+        let mut bench = Self::empty_at(version);
         assert!(bench.run(create(id)).is_accepted());
         bench.establish(id);
         bench
@@ -65,11 +76,19 @@ impl TableFixture {
         self.run_from(1, command)
     }
 
-    /// Applies one command as its own log entry, proposed by `origin`.
+    /// Applies one command as its own log entry, proposed by `origin`, in the encoding of the table's version.
     pub(crate) fn run_from(&mut self, origin: u64, command: impl Into<Command>) -> ApplyResult {
         self.index += 1;
         self.effects.clear();
-        let batch = CommandBatch { origin, commands: vec![command.into()], ..CommandBatch::default() };
+        let command = match self.table.rules().has_v17_rows {
+            true => migrate::downgrade(&self.table, command.into()),
+            false => Ok(command.into()),
+        };
+        let command = match command {
+            Ok(command) => command,
+            Err(refusal) => return ApplyResult::Refused(refusal),
+        };
+        let batch = CommandBatch { origin, commands: vec![command], ..CommandBatch::default() };
         let results = self.table.apply(self.index, batch, &mut self.effects);
         results.into_iter().next().expect("one result per command")
     }
@@ -174,10 +193,9 @@ pub(crate) fn connected(id: u16) -> SessionRow {
 /// A session with IPCP open.
 pub(crate) fn open(id: u16, user: &str, address: Ipv4Addr) -> SessionRow {
     let ncp = NcpRow {
-        protocol: IPCP,
         open: true,
         request_id: 1,
-        request_hash: vec![1; 16],
+        request_hash: 1,
         local: vec![192, 0, 2, 1],
         peer: address.octets().to_vec(),
         dns: vec![vec![192, 0, 2, 53]],
@@ -189,13 +207,33 @@ pub(crate) fn open(id: u16, user: &str, address: Ipv4Addr) -> SessionRow {
         local_mru: 1492,
         peer_mru: 1492,
         user: user.as_bytes().to_vec(),
-        ncps: vec![ncp],
-        addresses: vec![Prefix::host(address.into())],
+        ipcp: Some(Box::new(ncp)),
         ..PppRow::default()
     };
-    SessionRow { ppp: Some(ppp), ..connected(id) }
+    let grant = Grant { addresses: vec![Prefix::host(address.into())], ..Grant::default() };
+    SessionRow { ppp: Some(ppp), grant, ..connected(id) }
 }
 
 pub(crate) fn address(last: u8) -> Ipv4Addr {
     Ipv4Addr::new(100, 64, 0, last)
+}
+
+/// Returns the reason for a refusal, unwrapping `Refusal::Session`. Panics if the command was accepted.
+pub(crate) fn refusal(result: ApplyResult) -> Refusal {
+    match result {
+        ApplyResult::Refused(Refusal::Session { why, .. }) => *why,
+        ApplyResult::Refused(refusal) => refusal,
+        ApplyResult::Accepted { index } => panic!("accepted at {index}"),
+    }
+}
+
+pub(crate) fn row(bench: &TableFixture, id: u16) -> TunnelRow {
+    TunnelRow::clone(bench.table.tunnel(TunnelId::new(id).expect("nonzero ID")).expect("a tunnel").row())
+}
+
+/// Encodes a snapshot of the table, and returns the table that is restored from it.
+pub(crate) fn through_snapshot(table: &Table) -> Table {
+    let mut restore = Restore::default();
+    table.image().encode(|part| restore.part(part)).expect("the snapshot decodes");
+    restore.finish().expect("the snapshot is complete and consistent")
 }

@@ -5,8 +5,6 @@ mod cli;
 mod manual_checks;
 #[cfg(test)]
 mod message_checks;
-#[cfg(test)]
-mod overloaded_fields;
 
 use std::process::ExitCode;
 

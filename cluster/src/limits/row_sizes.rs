@@ -1,17 +1,8 @@
 //! The size limits of a tunnel's row and a session's row.
 
-/// Maximum size of an encoded tunnel row without its queued messages, in bytes. A larger row is refused.
-pub(crate) const TUNNEL_ROW_OCTETS_MAX: usize = 16 * 1024;
-
-/// Maximum number of entries in a row's extension list. A change that would exceed it is refused.
-pub(crate) const EXTENSIONS_PER_ROW_MAX: usize = 32;
-
-/// Maximum total size of the values in a row's extension list, in bytes. A change that would exceed it is
+/// Maximum size of an encoded session row, or of a tunnel row without its queued messages, in bytes. A larger row is
 /// refused.
-pub(crate) const EXTENSION_OCTETS_MAX: usize = 16 * 1024;
-
-/// Maximum size of an encoded session row, in bytes. A larger row is refused.
-pub(crate) const SESSION_ROW_OCTETS_MAX: usize = 16 * 1024;
+pub(crate) const ROW_OCTETS_MAX: usize = 32 * 1024;
 
 /// Maximum number of unacknowledged messages per tunnel: the control channel's queue limit, plus one slot
 /// reserved for the StopCCN. A change that would exceed it is refused.

@@ -1,11 +1,10 @@
 //! Tests of replication with three and five members in one process, over a faulty network.
 
-use std::assert_matches;
-
 use super::test_cluster::TestCluster;
 use super::{MemberChange, Members, MembersError, TransferError};
-use crate::commands::{ChangeTunnel, Command, ExtensionChange, Move};
+use crate::commands::{ChangeTunnel, Move, Raise};
 use crate::ids::NodeId;
+use crate::records::TunnelNotes;
 use crate::testing::{create, first_generation, take};
 
 const FAULT_SEEDS: [u64; 4] = [1, 2, 3, 4];
@@ -139,24 +138,25 @@ fn cluster_survives_leader_crash_and_old_leader_gets_a_snapshot() {
 }
 
 #[test]
-fn extensions_need_their_table_version_and_survive_a_snapshot() {
-    let entry = ExtensionChange::set_encoded(9_000, true, vec![7]);
-    let command = Command::from(create(1)).with_extensions(vec![entry]);
+fn rows_reach_all_members_by_log_and_snapshot_before_and_after_a_finalization() {
     let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.node(1).propose(1, command.clone()).expect("room");
-    assert_eq!(net.node(1).waiting(), 0);
-    assert_matches!(net.node(1).poll_output(), Some(crate::Output::Applied { token: 1, result }) if !result.is_accepted());
-
-    net.run_until("the newest version", |net| net.all_use_version(crate::limits::COMMAND_VERSION));
+    (1..=3).for_each(|node| net.node(node).set_version_ceiling(super::VersionCeiling::At(17)));
+    net.run_until("version 17", |net| net.all_use_version(17));
     net.kill(3);
     create_tunnels(&mut net, 1, 2..3);
-    net.node(1).propose(3, command).expect("room");
+    let (mut tunnel, notes) =
+        (create(1), TunnelNotes { nas: Some(Box::default()), ..TunnelNotes::default() });
+    tunnel.row.as_mut().expect("a row").notes = notes.clone();
+    net.node(1).propose(3, tunnel.into()).expect("room");
     create_tunnels(&mut net, 1, 0x0301..0x0341);
     net.start(3, &[1, 2, 3]);
+    net.node(3).set_version_ceiling(super::VersionCeiling::At(17));
     net.run_until("the whole table", |net| net.has_received_snapshot(3));
+    net.node(1).propose(4, Raise { version: 18 }.into()).expect("room");
+    net.run_until("version 18", |net| net.all_use_version(18));
     for node in 1..=3 {
         let (_, tunnel) = net.node(node).table().tunnels().next().expect("a tunnel");
-        assert_eq!(tunnel.extensions().entries()[0].value, [7]);
+        assert_eq!(tunnel.row().notes, notes);
     }
 }
 

@@ -6,6 +6,8 @@ use super::{Leadership, Output, Replica, batcher};
 use crate::commands::command::Kind;
 use crate::commands::{Command, CommandBatch};
 use crate::limits::{BATCH_MEMORY_TICKS, BATCH_TIMEOUT_TICKS, BATCHES_UNJUDGED_MAX};
+use crate::migrate;
+use crate::table::ApplyResult;
 
 /// Ticks of 10 ms between a batch and an extra one with urgent commands.
 const EXTRA_BATCH_TICKS: u32 = 5;
@@ -19,7 +21,7 @@ pub(super) struct InFlightBatch {
     pub(super) tokens: Vec<Option<u64>>,
     /// Emptied when the commands are resubmitted after an election.
     commands: Vec<Command>,
-    /// The log entry, and the table version in it.
+    /// The log entry if it has exactly these commands, and the table version in it.
     encoded: Vec<u8>,
     version: u32,
     term: u64,
@@ -64,6 +66,7 @@ impl Replica {
             true => return,
         };
         let (tokens, commands) = self.drop_stale_assigns(tokens, commands);
+        let (tokens, commands, converted) = self.convert_for_table_version(tokens, commands);
         if commands.is_empty() {
             return;
         }
@@ -77,8 +80,14 @@ impl Replica {
             sequence: self.sequence,
             commands,
         };
-        let encoded = batch.encode_to_vec();
-        if !self.consensus.propose(encoded.clone()) {
+        let is_converted = converted.is_some();
+        let encoded = match converted {
+            Some(commands) => CommandBatch { commands, ..batch }.encode_to_vec(),
+            None => batch.encode_to_vec(),
+        };
+        // Other members apply what the entry has, so this one must decode a converted entry too.
+        let own_entry = if is_converted { Vec::new() } else { encoded.clone() };
+        if !self.consensus.propose(encoded) {
             self.batcher.put_back(tokens, batch.commands);
             return;
         }
@@ -88,10 +97,35 @@ impl Replica {
             ticks: 0,
             tokens,
             commands: batch.commands,
-            encoded,
+            encoded: own_entry,
             version: batch.version,
             is_extra,
         });
+    }
+
+    /// Also returns the commands for the log, if the table's version needs another encoding. A command that it cannot
+    /// express is refused.
+    fn convert_for_table_version(
+        &mut self,
+        tokens: Vec<Option<u64>>,
+        commands: Vec<Command>,
+    ) -> (Vec<Option<u64>>, Vec<Command>, Option<Vec<Command>>) {
+        if !self.table.rules().has_v17_rows {
+            return (tokens, commands, None);
+        }
+        let convert =
+            |(token, command): (Option<u64>, Command)| match migrate::downgrade(&self.table, command.clone())
+            {
+                Ok(converted) => Some((token, command, converted)),
+                Err(refusal) => {
+                    self.outputs.extend(
+                        token.map(|token| Output::Applied { token, result: ApplyResult::Refused(refusal) }),
+                    );
+                    None
+                }
+            };
+        let (tokens, commands, converted) = tokens.into_iter().zip(commands).filter_map(convert).collect();
+        (tokens, commands, Some(converted))
     }
 
     /// Returns the batch from which this node has encoded a log entry, which saves decoding that entry.

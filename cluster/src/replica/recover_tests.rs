@@ -14,7 +14,7 @@ use super::{
 use crate::commands::CommandBatch;
 use crate::ids::NodeId;
 use crate::log::{DiskLog, DiskLogOptions, LogStore, SnapshotMeta};
-use crate::overloaded::MppeKeys;
+use crate::records::MppeKeys;
 use crate::testing::{TableFixture, address, create, open, take};
 
 /// Writes a log with two entries of term 5, of which only the first is known to be committed.
@@ -184,7 +184,8 @@ fn committed_removal_prevents_a_recovery() {
 fn open_after_recovery(voters: &[u64], learners: &[u64], discards_an_entry: bool) -> Vec<bool> {
     let mut fixture = TableFixture::with_tunnel(0x0301);
     let mut encrypted = open(2, "bob", address(2));
-    encrypted.ppp.as_mut().expect("open").set_mppe_keys(&MppeKeys { send: [1; 40], receive: [2; 40] });
+    encrypted.ppp.as_mut().expect("open").mppe =
+        Some(Box::new(MppeKeys { send: vec![1; 40], receive: vec![2; 40] }));
     for row in [open(1, "ada", address(1)), encrypted] {
         assert!(fixture.put(0x0301, row).is_accepted());
     }

@@ -4,7 +4,7 @@ use holdfast_protocol::TunnelId;
 
 use super::{RecoverError, decode_batch};
 use crate::commands::command::Kind;
-use crate::commands::{ChangeTunnel, CommandBatch, RemoveTunnel, TunnelUpdate};
+use crate::commands::{ChangeTunnel, Command, CommandBatch, RemoveTunnel, TunnelUpdate};
 use crate::panics::{self, Panic};
 use crate::records::TunnelState;
 use crate::table::{ApplyResult, Table};
@@ -88,10 +88,9 @@ impl Repair {
 /// Returns the tunnels that a log entry would create.
 pub(super) fn tunnels_created_by(index: u64, entry: &[u8]) -> impl Iterator<Item = TunnelId> + use<> {
     let commands = decode_batch(index, entry).unwrap_or_default().commands;
-    commands.into_iter().filter_map(|command| match command.kind? {
-        Kind::CreateTunnel(create) => create.row?.id(),
-        _ => None,
-    })
+    let creates =
+        |command: &Command| matches!(command.kind, Some(Kind::CreateTunnel(_) | Kind::CreateTunnelV17(_)));
+    commands.into_iter().filter(creates).filter_map(|command| command.tunnel())
 }
 
 /// Removes a tunnel with the same commands as its owner would use, so addresses and accounting follow the

@@ -13,9 +13,10 @@ use holdfast_protocol::TunnelId;
 
 use super::outbox_eviction::EvictionIndex;
 use crate::commands::{FinalTraffic, StopTime};
-use crate::extensions::Extensions;
-use crate::limits::{FAIR_EVICTION_FROM, outbox_max};
-use crate::records::{AccountingKind, PendingRecordRow, SessionRow, SocketAddress, Traffic, TunnelRow};
+use crate::migrate::Rules;
+use crate::records::{
+    AccountingKind, NasAttributes, PendingRecordRow, SessionRow, SocketAddress, Traffic, TunnelRow,
+};
 
 /// A pending accounting record: a Start or Stop that has not been delivered to the RADIUS server yet.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,7 +28,7 @@ pub struct PendingRecord {
     /// Time of the event on the replicated clock, in milliseconds. That clock stops while the cluster has no
     /// leader.
     pub event_ms: u64,
-    /// Like `event_ms`, but including all time without a leader; 0 before table version 6.
+    /// Like `event_ms`, but including all time without a leader; 0 in a record of an early release.
     pub event_elapsed_ms: u64,
     /// Wall clock of the event in seconds since 1970, for Event-Timestamp.
     pub event_unix_s: u64,
@@ -47,6 +48,8 @@ pub struct PendingRecord {
     pub local: Option<SocketAddress>,
     /// The final traffic counters of a Stop, once they are known.
     pub traffic: Option<Traffic>,
+    /// The NAS attributes with which the call began, if they are stored.
+    pub nas: Option<Arc<NasAttributes>>,
 }
 
 /// A Start or Stop that enters the outbox if its change is accepted.
@@ -69,27 +72,28 @@ pub(crate) struct EventTime {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
     records: BTreeMap<u64, Arc<PendingRecord>>,
-    /// The lists that are not empty. They are kept apart because [`PendingRecord`] cannot gain a field.
-    extensions: BTreeMap<u64, Extensions>,
+    /// The attributes of the latest record that has any. Nearly all records have the same, and share them.
+    nas: Option<Arc<NasAttributes>>,
     eviction: EvictionIndex,
     pub(crate) next: u64,
     pub(crate) dropped: u64,
 }
 
 impl Outbox {
-    /// Adds a record and returns its sequence number. `local` is `None` while the table version is too old
-    /// for that field.
+    /// Adds a record and returns its sequence number.
     pub(crate) fn push(
         &mut self,
         event: AccountingEvent,
         tunnel: TunnelId,
         row: &TunnelRow,
-        local: Option<SocketAddress>,
         now: EventTime,
+        rules: Rules,
     ) -> u64 {
         let sequence = self.next;
         self.next += 1;
+        let nas = event.session.nas.as_deref().or(row.notes.nas.as_deref());
         let record = PendingRecord {
+            nas: nas.map(|nas| self.share(nas)),
             sequence,
             kind: event.kind,
             event_ms: now.now_ms,
@@ -101,45 +105,58 @@ impl Outbox {
             profile: row.profile.clone(),
             session: event.session,
             terminate_cause: event.terminate_cause,
-            local,
+            local: row.local.clone(),
             traffic: None,
         };
-        self.insert(record);
+        self.insert(rules.stored_record(record));
         sequence
     }
 
-    /// Inserts a record that already has a sequence number.
-    pub(crate) fn insert(&mut self, record: PendingRecord) {
+    /// Inserts a record of a snapshot. Returns `None` if it has no session or no tunnel.
+    pub(crate) fn restore(&mut self, record: PendingRecordRow) -> Option<()> {
+        let record = PendingRecord {
+            kind: record.kind(),
+            sequence: record.sequence,
+            event_ms: record.event_ms,
+            event_elapsed_ms: record.event_elapsed_ms,
+            event_unix_s: record.event_unix_s,
+            tunnel: crate::ids::tunnel_id(record.tunnel_id)?,
+            peer: record.peer,
+            host_name: record.host_name,
+            profile: record.profile,
+            session: Arc::new(record.session?),
+            terminate_cause: record.terminate_cause,
+            local: record.local,
+            traffic: record.traffic,
+            nas: record.nas.map(|nas| self.share(&nas)),
+        };
+        self.insert(record);
+        Some(())
+    }
+
+    fn insert(&mut self, record: PendingRecord) {
         self.eviction.add(&record);
         self.records.insert(record.sequence, Arc::new(record));
     }
 
-    pub(crate) fn set_extensions(&mut self, sequence: u64, list: Extensions) {
-        if !list.is_empty() && self.records.contains_key(&sequence) {
-            self.extensions.insert(sequence, list);
-        }
-    }
-
-    pub(crate) const fn extensions(&self) -> &BTreeMap<u64, Extensions> {
-        &self.extensions
+    fn share(&mut self, nas: &NasAttributes) -> Arc<NasAttributes> {
+        self.nas.take_if(|last| **last != *nas);
+        self.nas.get_or_insert_with(|| Arc::new(nas.clone())).clone()
     }
 
     pub(crate) fn remove(&mut self, sequence: u64) {
-        self.extensions.remove(&sequence);
         if let Some(record) = self.records.remove(&sequence) {
             self.eviction.remove(&record);
         }
     }
 
-    /// If the outbox exceeds its limit, drops one record, counts it and returns its sequence number. The
-    /// table version determines the limit, and whether the victim is the oldest record overall or the oldest
-    /// of the line with the most records.
-    pub(crate) fn evict_if_full(&mut self, version: u32) -> Option<u64> {
-        if self.records.len() <= outbox_max(version) {
+    /// If the outbox exceeds its limit, drops one record, counts it and returns its sequence number.
+    pub(crate) fn evict_if_full(&mut self, rules: Rules) -> Option<u64> {
+        if self.records.len() <= rules.outbox_max() {
             return None;
         }
         let oldest = self.records.keys().next().copied();
-        let dropped = self.eviction.next_to_evict().filter(|_| version >= FAIR_EVICTION_FROM).or(oldest)?;
+        let dropped = self.eviction.next_to_evict().filter(|_| rules.evicts_fairly).or(oldest)?;
         self.remove(dropped);
         self.dropped += 1;
         Some(dropped)
@@ -201,45 +218,23 @@ impl PendingRecord {
             terminate_cause: self.terminate_cause,
             local: self.local.clone(),
             traffic: self.traffic,
+            nas: self.nas.as_deref().cloned(),
         }
-    }
-
-    /// Converts a snapshot record. Returns `None` if it has no session or no tunnel.
-    pub(crate) fn from_record(record: PendingRecordRow) -> Option<Self> {
-        Some(Self {
-            kind: record.kind(),
-            sequence: record.sequence,
-            event_ms: record.event_ms,
-            event_elapsed_ms: record.event_elapsed_ms,
-            event_unix_s: record.event_unix_s,
-            tunnel: crate::ids::tunnel_id(record.tunnel_id)?,
-            peer: record.peer,
-            host_name: record.host_name,
-            profile: record.profile,
-            session: Arc::new(record.session?),
-            terminate_cause: record.terminate_cause,
-            local: record.local,
-            traffic: record.traffic,
-        })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::OUTBOX_MAX;
     use crate::records::PppRow;
 
-    fn record(sequence: u64, user: &str) -> PendingRecord {
+    /// The smaller limit of table version 7 keeps these tests fast.
+    const OUTBOX_MAX: usize = 262_144;
+
+    fn record(sequence: u64, user: &str) -> PendingRecordRow {
         let ppp = PppRow { user: user.into(), ..PppRow::default() };
         let session = SessionRow { ppp: Some(ppp), ..SessionRow::default() };
-        let record = PendingRecordRow {
-            sequence,
-            tunnel_id: 1,
-            session: Some(session),
-            ..PendingRecordRow::default()
-        };
-        PendingRecord::from_record(record).expect("it has a session and a tunnel")
+        PendingRecordRow { sequence, tunnel_id: 1, session: Some(session), ..PendingRecordRow::default() }
     }
 
     /// Returns an outbox that is one record over its limit. Each user has one record, except for a redialling
@@ -251,7 +246,7 @@ mod tests {
                 1_000..1_100 | 2_000 => "broken".to_owned(),
                 _ => format!("user {sequence}"),
             };
-            outbox.insert(record(sequence, &user));
+            outbox.restore(record(sequence, &user));
         }
         outbox
     }
@@ -259,14 +254,14 @@ mod tests {
     #[test]
     fn full_outbox_evicts_from_the_subscriber_with_most_records_first() {
         let mut outbox = overfull_outbox();
-        assert_eq!(outbox.evict_if_full(crate::limits::MASS_REDIAL_FROM), None);
-        assert_eq!(outbox.evict_if_full(FAIR_EVICTION_FROM), Some(1_000));
-        assert_eq!((outbox.evict_if_full(FAIR_EVICTION_FROM), outbox.dropped), (None, 1));
+        assert_eq!(outbox.evict_if_full(Rules::of(11)), None);
+        assert_eq!(outbox.evict_if_full(Rules::of(7)), Some(1_000));
+        assert_eq!((outbox.evict_if_full(Rules::of(7)), outbox.dropped), (None, 1));
         let next = OUTBOX_MAX as u64 + 1;
         for more in 0..100 {
-            outbox.insert(record(next + more, &format!("new {more}")));
+            outbox.restore(record(next + more, &format!("new {more}")));
         }
-        let lost: Vec<u64> = std::iter::from_fn(|| outbox.evict_if_full(FAIR_EVICTION_FROM)).collect();
+        let lost: Vec<u64> = std::iter::from_fn(|| outbox.evict_if_full(Rules::of(7))).collect();
         let expected: Vec<u64> = (1_001..1_100).chain([0]).collect();
         assert_eq!(lost, expected, "the line's last record is treated like any other");
         assert_eq!(outbox.records.len(), OUTBOX_MAX);
@@ -274,15 +269,15 @@ mod tests {
 
     #[test]
     fn older_table_version_evicts_the_oldest_record() {
-        assert_eq!(overfull_outbox().evict_if_full(FAIR_EVICTION_FROM - 1), Some(0));
+        assert_eq!(overfull_outbox().evict_if_full(Rules::of(6)), Some(0));
     }
 
     #[test]
     fn delivered_records_leave_the_eviction_index() {
         let mut outbox = Outbox::default();
-        outbox.insert(record(1, "ann"));
-        outbox.insert(record(2, "ann"));
-        outbox.insert(record(3, "bob"));
+        outbox.restore(record(1, "ann"));
+        outbox.restore(record(2, "ann"));
+        outbox.restore(record(3, "bob"));
         outbox.remove(1);
         outbox.remove(1);
         outbox.remove(2);

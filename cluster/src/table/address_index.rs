@@ -12,7 +12,8 @@ use std::sync::Arc;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::apply_result::AddressRefusal;
-use crate::limits::{ADDRESS_REST_MS, MASS_REDIAL_FROM, RELEASES_MAX, TABLE_TIME_STEP_MS};
+use crate::limits::{ADDRESS_REST_MS, RELEASES_MAX, TABLE_TIME_STEP_MS};
+use crate::migrate::Rules;
 use crate::records::Prefix;
 
 /// The start of the IPv4-mapped range, ::ffff:0:0/96.
@@ -219,7 +220,7 @@ impl AddressIndex {
         holder: OwningSession,
         user: Option<&[u8]>,
         now_ms: u64,
-        version: u32,
+        rules: Rules,
     ) -> Result<(), AddressRefusal> {
         let mut freed = Vec::new();
         for (&first, found) in self.overlapping(span) {
@@ -239,7 +240,7 @@ impl AddressIndex {
         }
         // Reusing a released range frees its place in the bounded list of released ranges, so nothing has to
         // be evicted.
-        let needs_space = freed.is_empty() || version < MASS_REDIAL_FROM;
+        let needs_space = freed.is_empty() || !rules.fits_mass_redial;
         for first in freed {
             self.set(first, None);
         }
@@ -434,11 +435,11 @@ mod tests {
         }
         let mut take = |first, version| {
             spans.rollback();
-            spans.take(AddressRange { first, last: first }, holder, Some(&user), 0, version)
+            spans.take(AddressRange { first, last: first }, holder, Some(&user), 0, Rules::of(version))
         };
-        assert_eq!(take(7, MASS_REDIAL_FROM - 1), Err(AddressRefusal::Full));
-        assert_eq!(take(7, MASS_REDIAL_FROM), Ok(()));
-        assert_eq!(take(0, MASS_REDIAL_FROM), Err(AddressRefusal::Full));
+        assert_eq!(take(7, 10), Err(AddressRefusal::Full));
+        assert_eq!(take(7, 11), Ok(()));
+        assert_eq!(take(0, 11), Err(AddressRefusal::Full));
     }
 
     #[test]
@@ -477,10 +478,16 @@ mod tests {
         let mut spans = AddressIndex::default();
         let wide = AddressRange::of(&prefix("2001:db8::", 56)).expect("a span");
         let narrow = AddressRange::of(&prefix("2001:db8:0:1::", 64)).expect("a span");
-        spans.take(wide, holder(1), None, 0, 1).expect("free");
-        assert_matches!(spans.take(narrow, holder(2), None, 0, 1), Err(AddressRefusal::Taken { .. }));
+        spans.take(wide, holder(1), None, 0, Rules::of(1)).expect("free");
+        assert_matches!(
+            spans.take(narrow, holder(2), None, 0, Rules::of(1)),
+            Err(AddressRefusal::Taken { .. })
+        );
         spans.rollback();
-        spans.take(narrow, holder(2), None, 0, 1).expect("rolled back");
-        assert_matches!(spans.take(wide, holder(1), None, 0, 1), Err(AddressRefusal::Taken { .. }));
+        spans.take(narrow, holder(2), None, 0, Rules::of(1)).expect("rolled back");
+        assert_matches!(
+            spans.take(wide, holder(1), None, 0, Rules::of(1)),
+            Err(AddressRefusal::Taken { .. })
+        );
     }
 }

@@ -12,48 +12,21 @@ use super::apply_result::{ApplyResult, Effect, Refusal};
 use super::{PeerTunnelKey, Table, Tunnel};
 use crate::commands::command::Kind;
 use crate::commands::{
-    Acknowledge, Command, CommandBatch, CreateTunnel, ExtensionChange, Finalize, FinalizeBackdated, Raise,
-    Reclaim, RemoveTunnel, Tick,
+    Acknowledge, Command, CommandBatch, CreateTunnel, Finalize, FinalizeBackdated, Raise, Reclaim,
+    RemoveTunnel, Tick,
 };
-use crate::extensions::Extensions;
 use crate::ids::{Generation, Initiator, NodeId, tunnel_id};
 use crate::limits::{
-    COMMAND_VERSION, ELAPSED_FROM, EXTENSIONS_FROM, ID_REST_MS, L2TPV3_FROM, PROPOSER_CHECKED_FROM,
-    RIDE_THROUGH_FROM, SWITCHING_FROM, TABLE_TIME_JUMP_MAX_MS, TABLE_TIME_STEP_MS, TIMERS_FROM,
-    TRAFFIC_FINAL_FROM, TUNNEL_ROW_OCTETS_MAX,
+    COMMAND_VERSION, ID_REST_MS, ROW_OCTETS_MAX, TABLE_TIME_JUMP_MAX_MS, TABLE_TIME_STEP_MS,
 };
+use crate::migrate::{self, Rewrites};
 use crate::panics;
-use crate::records::{TimersRow, TunnelRow, TunnelState};
+use crate::records::{TunnelRow, TunnelState};
 
 impl Table {
     /// Applies the commands of the log entry `index` in order. Returns one result per command, and appends to
     /// `effects`.
     pub fn apply(&mut self, index: u64, batch: CommandBatch, effects: &mut Vec<Effect>) -> Vec<ApplyResult> {
-        self.apply_observed(index, batch, effects, |_, _| {})
-    }
-
-    /// The current extension list of the tunnel or session that an effect of the last log entry concerns. A later
-    /// command of that entry may have changed it; [`crate::Replica::poll_output_and_extensions`] has the list at the effect.
-    pub fn extensions_of(&self, effect: &Effect) -> Extensions {
-        let list = match effect {
-            Effect::TunnelChanged { tunnel, .. } => self.tunnel(*tunnel).map(|tunnel| tunnel.extensions()),
-            Effect::SessionChanged { tunnel, session, .. }
-            | Effect::SessionReplaced { tunnel, session, .. }
-            | Effect::SessionRemoved { tunnel, session, .. } => self.last_extensions(*tunnel, *session),
-            _ => None,
-        };
-        list.cloned().unwrap_or_default()
-    }
-
-    /// Calls `observe` after each command, with the effects of that command.
-    pub(crate) fn apply_observed(
-        &mut self,
-        index: u64,
-        batch: CommandBatch,
-        effects: &mut Vec<Effect>,
-        mut observe: impl FnMut(&Self, &[Effect]),
-    ) -> Vec<ApplyResult> {
-        self.just_removed.clear();
         let origin = batch.origin;
         panics::note_entry(effects.len());
         let results = batch
@@ -64,7 +37,6 @@ impl Table {
                 panics::note_command(index, &command, first);
                 let result = self.apply_command(origin, command, effects);
                 table_panic::strike("apply", effects[first..].iter().filter_map(changed_user));
-                observe(self, &effects[first..]);
                 result.map_or_else(ApplyResult::Refused, |()| ApplyResult::Accepted { index })
             })
             .collect();
@@ -85,13 +57,32 @@ impl Table {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refusal> {
         self.check_proposer(origin, &command)?;
-        self.check_extensions(&command)?;
+        self.rules().check(&command)?;
         match command.kind {
             Some(Kind::Take(take)) => self.take(&take, effects),
             Some(Kind::Assign(assign)) => self.assign(&assign, effects),
             Some(Kind::Move(groups)) => self.move_groups(&groups, effects),
-            Some(Kind::CreateTunnel(create)) => self.create_tunnel(create, &command.extensions, effects),
-            Some(Kind::ChangeTunnel(change)) => self.change_tunnel(change, &command.extensions, effects),
+            Some(Kind::CreateTunnel(create)) => self.create_tunnel(create, Ok(()), effects),
+            Some(Kind::CreateTunnelV17(create)) => {
+                let (create, validity) = migrate::upgrade_creation(create, &command.extensions_v17);
+                self.create_tunnel(create, validity, effects)
+            }
+            Some(Kind::ChangeTunnel(change)) => {
+                match self.tunnel_to_change(change.tunnel_id, change.generation, change.revision)? {
+                    Some(_) => self.change_tunnel(change, Rewrites::default(), effects),
+                    None => Ok(()),
+                }
+            }
+            Some(Kind::ChangeTunnelV17(change)) => {
+                let Some(tunnel) =
+                    self.tunnel_to_change(change.tunnel_id, change.generation, change.revision)?
+                else {
+                    return Ok(());
+                };
+                let (change, rewrites) =
+                    migrate::upgrade_change(self.rules(), tunnel, change, &command.extensions_v17)?;
+                self.change_tunnel(change, rewrites, effects)
+            }
             Some(Kind::Reclaim(reclaim)) => self.reclaim(&reclaim, effects),
             Some(Kind::RemoveTunnel(remove)) => self.remove_tunnel(&remove, effects),
             Some(Kind::Tick(tick)) => {
@@ -103,9 +94,16 @@ impl Table {
                 self.acknowledge(&acknowledge);
                 Ok(())
             }
-            Some(Kind::Finalize(finalize)) => self.finalize(finalize),
-            Some(Kind::FinalizeBackdated(backdated)) => self.finalize_backdated(backdated),
-            Some(Kind::SetTimers(step)) => self.set_timers(&step),
+            Some(Kind::Finalize(finalize)) => {
+                self.finalize(finalize);
+                Ok(())
+            }
+            Some(Kind::FinalizeBackdated(FinalizeBackdated { finalize, times })) => {
+                times.into_iter().for_each(|time| self.outbox.backdate(time));
+                self.finalize(finalize.unwrap_or_default());
+                Ok(())
+            }
+            Some(Kind::SetTimers(step)) => self.timers.after(&step).map(|timers| self.timers = timers),
             Some(Kind::ChangeSharedNetworks(change)) => {
                 self.change_shared_networks(&change.add, &change.remove)
             }
@@ -113,22 +111,11 @@ impl Table {
         }
     }
 
-    /// Checks that the command and the table version allow the attached extension changes.
-    pub(crate) fn check_extensions(&self, command: &Command) -> Result<(), Refusal> {
-        match command.kind {
-            _ if command.extensions.is_empty() => Ok(()),
-            _ if self.version < EXTENSIONS_FROM => {
-                Err(Refusal::Malformed("extensions need a newer session table version"))
-            }
-            Some(Kind::CreateTunnel(_) | Kind::ChangeTunnel(_)) => Ok(()),
-            _ => Err(Refusal::Malformed("this command takes no extensions")),
-        }
-    }
-
+    /// `validity` is the result of an earlier check, which does not apply to a duplicate.
     fn create_tunnel(
         &mut self,
         create: CreateTunnel,
-        extensions: &[ExtensionChange],
+        validity: Result<(), Refusal>,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refusal> {
         let Some(mut row) = create.row else {
@@ -147,24 +134,20 @@ impl Table {
         // The key detects retransmitted SCCRQs. An outbound tunnel has none: the peer's tunnel ID is not
         // known yet, and the peer sends no SCCRQ.
         let key = peer_key(&row);
-        if key.is_none() && !(row.initiator() == Initiator::Local && self.version >= SWITCHING_FROM) {
+        if key.is_none() && row.initiator() == Initiator::Peer {
             return Err(Refusal::Malformed("no peer"));
         }
-        if row.is_v3() && self.version < L2TPV3_FROM {
-            return Err(Refusal::Malformed("L2TPv3 needs a newer session table version"));
-        }
+        validity?;
+        self.rules().check_new_tunnel(&row)?;
         check_new_row(&row)?;
+        self.check_row_size(&row)?;
         key.map_or(Ok(()), |key| self.check_half_open(key))?;
 
         row.generation = create.generation;
         row.revision = 1;
         let row = Arc::new(row);
-        let tunnel = Tunnel {
-            row: Arc::clone(&row),
-            extensions: tunnel_extensions(&Extensions::default(), extensions)?,
-            sessions: Default::default(),
-            hold_down: Default::default(),
-        };
+        let tunnel =
+            Tunnel { row: Arc::clone(&row), sessions: Default::default(), hold_down: Default::default() };
         if let Some(key) = key.filter(|_| row.state() == TunnelState::HalfOpen) {
             self.half_open.insert(key, id);
         }
@@ -217,17 +200,14 @@ impl Table {
     /// Returns the time before this tick that the replicated clock has missed, such as time without a leader.
     /// `step` is how far the tick advances that clock.
     fn missed_before(&self, tick: &Tick, step: u64) -> u64 {
-        match self.version {
-            ..ELAPSED_FROM => 0,
-            ELAPSED_FROM..RIDE_THROUGH_FROM => tick.missed_ms,
-            // A leader whose disk has stalled remains the leader, and reports the stall as one long step. A
-            // former and a new leader may both report the same outage, so the wall clock bounds the sum.
-            RIDE_THROUGH_FROM.. => {
-                let stalled = tick.now_ms.saturating_sub(self.now_ms) - step;
-                let by_wall_clock = tick.unix_s.saturating_sub(self.unix_s).saturating_mul(1_000);
-                tick.missed_ms.saturating_add(stalled).min(by_wall_clock.saturating_sub(step))
-            }
+        if let Some(missed_ms) = self.rules().missed_ms(tick) {
+            return missed_ms;
         }
+        // A leader whose disk has stalled remains the leader, and reports the stall as one long step. A former and a
+        // new leader may both report the same outage, so the wall clock bounds the sum.
+        let stalled = tick.now_ms.saturating_sub(self.now_ms) - step;
+        let by_wall_clock = tick.unix_s.saturating_sub(self.unix_s).saturating_mul(1_000);
+        tick.missed_ms.saturating_add(stalled).min(by_wall_clock.saturating_sub(step))
     }
 
     fn tick(&mut self, tick: &Tick) {
@@ -264,32 +244,17 @@ impl Table {
         }
     }
 
-    fn finalize_backdated(&mut self, backdated: FinalizeBackdated) -> Result<(), Refusal> {
-        if self.version < RIDE_THROUGH_FROM {
-            return Err(Refusal::Malformed("backdated Stops need a newer session table version"));
-        }
-        backdated.times.into_iter().for_each(|time| self.outbox.backdate(time));
-        self.finalize(backdated.finalize.unwrap_or_default())
+    /// Stores the final traffic counters of Stops.
+    fn finalize(&mut self, finalize: Finalize) {
+        finalize.records.into_iter().for_each(|last| self.outbox.finalize(last));
     }
 
-    /// Stores the final traffic counters of Stops. Older table versions refuse the command as unknown, as an
-    /// older binary does.
-    fn finalize(&mut self, finalize: Finalize) -> Result<(), Refusal> {
-        if self.version < TRAFFIC_FINAL_FROM {
-            return Err(Refusal::Malformed("unknown command"));
-        }
-        for last in finalize.records {
-            self.outbox.finalize(last);
-        }
-        Ok(())
-    }
-
-    fn set_timers(&mut self, step: &TimersRow) -> Result<(), Refusal> {
-        if self.version < TIMERS_FROM {
-            return Err(Refusal::Malformed("unknown command"));
-        }
-        self.timers = self.timers.after(step)?;
-        Ok(())
+    /// Checks the size of the row without its queued messages, which have their own limits.
+    pub(super) fn check_row_size(&self, row: &TunnelRow) -> Result<(), Refusal> {
+        let (size, limit) =
+            self.rules().tunnel_size(row).unwrap_or_else(|| (row.encoded_len(), ROW_OCTETS_MAX));
+        let queued: usize = row.unacknowledged.iter().map(|message| message.octets.len() + 16).sum();
+        (size.saturating_sub(queued) <= limit).ok_or(Refusal::Full("size of a tunnel row"))
     }
 
     pub(super) fn find(&self, tunnel: u32) -> Result<(TunnelId, &Tunnel), Refusal> {
@@ -307,15 +272,8 @@ impl Table {
     /// one owner, so a correct proposer is never affected. The check stops another node from using a
     /// generation that it has merely read from the table.
     fn check_proposer(&self, origin: u64, command: &Command) -> Result<(), Refusal> {
-        let tunnel = match &command.kind {
-            Some(Kind::CreateTunnel(create)) => create.row.as_ref().map_or(0, |row| row.tunnel_id),
-            Some(Kind::ChangeTunnel(change)) => change.tunnel_id,
-            Some(Kind::Reclaim(reclaim)) => reclaim.tunnel_id,
-            Some(Kind::RemoveTunnel(remove)) => remove.tunnel_id,
-            _ => return Ok(()),
-        };
         // An invalid tunnel ID is refused later, with a more specific error.
-        let Some(id) = tunnel_id(tunnel).filter(|_| self.version >= PROPOSER_CHECKED_FROM) else {
+        let Some(id) = command.tunnel().filter(|_| self.rules().checks_proposer) else {
             return Ok(());
         };
         let owner = self.ownership(id.group()).owner;
@@ -358,7 +316,8 @@ fn check_duplicate_creation(row: &TunnelRow, requested: &TunnelRow, generation: 
     let same = row.generation == generation
         && row.created_ms == requested.created_ms
         && row.peer_tunnel_id == requested.peer_tunnel_id
-        && row.has_same_origin(requested)
+        && row.sccrq_hash == requested.sccrq_hash
+        && row.dialled_endpoint == requested.dialled_endpoint
         && row.challenge == requested.challenge;
     match (same, row.id()) {
         (true, _) => Ok(()),
@@ -367,30 +326,11 @@ fn check_duplicate_creation(row: &TunnelRow, requested: &TunnelRow, generation: 
     }
 }
 
-/// Returns the tunnel's extension list after a command's changes.
-pub(super) fn tunnel_extensions(
-    before: &Extensions,
-    changes: &[ExtensionChange],
-) -> Result<Extensions, Refusal> {
-    let mut own = changes.iter().filter(|change| change.session_id == 0);
-    own.try_fold(before.clone(), |list, change| list.after(change))
-}
-
 fn check_new_row(row: &TunnelRow) -> Result<(), Refusal> {
     if !matches!(row.state(), TunnelState::HalfOpen | TunnelState::Established) {
         return Err(Refusal::Malformed("a new tunnel must be half-open or established"));
     }
-    check_row_size(row)?;
     super::sequence_numbers::check(row)
-}
-
-/// Checks the size of the row without its queued messages, which have their own limits.
-pub(super) fn check_row_size(row: &TunnelRow) -> Result<(), Refusal> {
-    let queued: usize = row.unacknowledged.iter().map(|message| message.octets.len()).sum();
-    match row.encoded_len().saturating_sub(queued + 16 * row.unacknowledged.len()) > TUNNEL_ROW_OCTETS_MAX {
-        true => Err(Refusal::Full("size of a tunnel row")),
-        false => Ok(()),
-    }
 }
 
 /// Returns the key that identifies a retransmitted SCCRQ, or `None` for an outbound tunnel.
@@ -399,7 +339,7 @@ pub(super) fn peer_key(row: &TunnelRow) -> Option<PeerTunnelKey> {
         return None;
     }
     let peer = row.peer.as_ref()?.to_std()?;
-    let has_id = tunnel_id(row.peer_tunnel_id).is_some() || (row.is_v3() && row.peer_tunnel_id != 0);
+    let has_id = tunnel_id(row.peer_tunnel_id).is_some() || (row.v3.is_some() && row.peer_tunnel_id != 0);
     has_id.then_some((peer, row.peer_tunnel_id))
 }
 

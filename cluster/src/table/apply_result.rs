@@ -137,7 +137,7 @@ impl Refusal {
     }
 
     /// Attributes the refusal to a session, unless it concerns the whole tunnel or already names a session.
-    pub(super) fn of_session(self, session: Option<SessionId>) -> Self {
+    pub(crate) fn of_session(self, session: Option<SessionId>) -> Self {
         match (self, session) {
             (why @ (Self::NotEstablished | Self::Address { .. }), _) | (why, None) => why,
             (why, Some(session)) => Self::Session { session, why: Box::new(why) },

@@ -17,13 +17,13 @@ impl Table {
         let sessions =
             self.tunnels.values_mut().flat_map(|tunnel| Arc::make_mut(tunnel).sessions.values_mut());
         let encrypted = sessions.filter(|session| uses_mppe(&session.row));
-        for ppp in encrypted.filter_map(|session| Arc::make_mut(&mut session.row).ppp.as_mut()) {
-            ppp.close_protocols();
-            ppp.set_terminate_cause(terminate_cause);
+        for row in encrypted.map(|session| Arc::make_mut(&mut session.row)) {
+            row.close(Some(terminate_cause));
+            let _ = row.drop_original();
         }
     }
 }
 
 fn uses_mppe(row: &SessionRow) -> bool {
-    row.ppp.as_ref().is_some_and(|ppp| ppp.has_mppe() && ppp.terminate_cause().is_none())
+    row.ppp.as_ref().is_some_and(|ppp| ppp.mppe.is_some() && ppp.ending_cause.is_none())
 }

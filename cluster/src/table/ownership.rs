@@ -15,8 +15,7 @@ use super::apply_result::{Effect, Refusal};
 use super::{GroupAssignment, Ownership, Table, rendezvous};
 use crate::commands::{Assign, Move, Take};
 use crate::ids::NodeId;
-use crate::limits::EVEN_SHARES_FROM;
-use crate::overloaded::IpsecMode;
+use crate::records::IpsecMode;
 
 /// A node and the incarnation (start count) of its process.
 type Owner = (NodeId, u64);
@@ -59,7 +58,7 @@ impl Table {
         if alive.is_empty() && self.groups_of(from).next().is_some() {
             return Err(Refusal::NobodyLives);
         }
-        let moves = if self.version >= EVEN_SHARES_FROM {
+        let moves = if self.rules().has_even_shares {
             self.shares().drain(from, &alive)
         } else {
             let winner = |group| Some((group, rendezvous::winner(group, alive.iter().copied())?));

@@ -216,7 +216,7 @@ fn assert_ids_and_addresses_unique(table: &Table) {
         for (session, row) in tunnel.sessions() {
             assert_eq!(row.id(), Some(session));
             sessions += 1;
-            for prefix in row.ppp.iter().flat_map(|ppp| &ppp.addresses) {
+            for prefix in &row.grant.addresses {
                 assert!(spans.insert(AddressRange::of(prefix).expect("a span")), "duplicate address");
                 let holder = table.holder(prefix.ip().expect("valid address"));
                 assert_eq!(holder, Some((id, session)));

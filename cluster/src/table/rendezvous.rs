@@ -1,4 +1,4 @@
-//! Rendezvous hashing of tunnel groups to nodes. `Assign` uses it before table version 11.
+//! Rendezvous hashing of tunnel groups to nodes. `Assign` uses it when an old log is replayed.
 //!
 //! Each node has a score for each group, and the highest wins. When a node leaves, each of its groups goes to
 //! the runner-up, so they spread evenly and no other group moves. A new node takes its share evenly from all

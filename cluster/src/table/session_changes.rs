@@ -4,9 +4,7 @@
 //! Session rows are changed in an overlay, which is merged into the table on success. Addresses are changed
 //! in place, with an undo log for rollback.
 
-mod record_extensions;
 mod shared_addresses;
-mod vrfs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,16 +16,13 @@ use super::accounting_outbox::{AccountingEvent, EventTime};
 use super::address_index::{AddressRange, OwningSession};
 use super::apply::id_hold_down_expired;
 use super::apply_result::{AddressRefusal, Effect, Refusal};
+use super::vrf_addresses::vrf_id;
 use super::{Session, Table};
 use crate::commands::session_change::Change;
-use crate::commands::{ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionKey};
-use crate::extensions::Extensions;
+use crate::commands::{ChangeTunnel, PutSession, RemoveSession, SessionKey};
 use crate::ids::{session_id, tunnel_id};
-use crate::limits::{
-    ADDRESSES_PER_SESSION_MAX, ELAPSED_FROM, REPLACE_ANY_FROM, SESSION_ROW_OCTETS_MAX, SESSIONS_MAX,
-    TRAFFIC_FINAL_FROM,
-};
-use crate::records::{AccountingKind, Reason, SessionRow, SessionState, TunnelRow, TunnelState, Vrf};
+use crate::limits::{ADDRESSES_PER_SESSION_MAX, ROW_OCTETS_MAX, SESSIONS_MAX, VRF_ID_MAX};
+use crate::records::{AccountingKind, Reason, SessionRow, SessionState, TunnelRow, TunnelState};
 
 /// Acct-Terminate-Cause "Port Preempted" (RFC 2866 §5.10).
 const CAUSE_PORT_PREEMPTED: u32 = 13;
@@ -36,11 +31,11 @@ const CAUSE_PORT_PREEMPTED: u32 = 13;
 type ChangedSessions = BTreeMap<(TunnelId, SessionId), Option<Session>>;
 
 /// Validated session changes that are ready to be merged into the table.
+#[derive(Default)]
 pub(super) struct StagedChanges {
     overlay: ChangedSessions,
     events: Vec<(TunnelId, AccountingEvent)>,
     effects: Vec<Effect>,
-    removed: Vec<((TunnelId, SessionId), Extensions)>,
 }
 
 /// Validates and stages the session changes of one command.
@@ -49,32 +44,31 @@ pub(super) struct SessionTransaction<'a> {
     tunnel: TunnelId,
     /// The tunnel's row after the change.
     row: Arc<TunnelRow>,
-    extensions: &'a [ExtensionChange],
-    /// The VRFs that `extensions` sets.
-    vrfs: BTreeMap<SessionId, Vrf>,
+    /// The sessions whose `multi_line` has changed.
+    changed_lines: Vec<SessionId>,
     added: usize,
     staged: StagedChanges,
 }
 
 impl<'a> SessionTransaction<'a> {
-    pub(super) fn new(
-        table: &'a mut Table,
-        tunnel: TunnelId,
-        row: Arc<TunnelRow>,
-        extensions: &'a [ExtensionChange],
-    ) -> Self {
-        let staged = StagedChanges {
-            overlay: ChangedSessions::new(),
-            events: Vec::new(),
-            effects: Vec::new(),
-            removed: Vec::new(),
-        };
-        Self { table, tunnel, row, extensions, vrfs: BTreeMap::new(), added: 0, staged }
+    pub(super) fn new(table: &'a mut Table, tunnel: TunnelId, row: Arc<TunnelRow>) -> Self {
+        Self { table, tunnel, row, changed_lines: Vec::new(), added: 0, staged: StagedChanges::default() }
     }
 
-    /// Stages all session changes in order. After an error, the caller must roll back the address index.
-    pub(super) fn run(&mut self, change: ChangeTunnel) -> Result<(), Refusal> {
-        self.assign_vrfs()?;
+    /// Stages the [rewritten](crate::migrate::Rewrites) sessions, and then all session changes in order. After an
+    /// error, the caller must roll back the address index.
+    pub(super) fn run(
+        &mut self,
+        change: ChangeTunnel,
+        rewritten: Vec<(SessionId, Session)>,
+    ) -> Result<(), Refusal> {
+        for (id, session) in rewritten {
+            if !change.sessions.iter().any(|change| change.is_put() && change.id() == Some(id)) {
+                self.announce(id, session.row.is_open(), &session.row);
+            }
+            self.changed_lines.push(id);
+            self.staged.overlay.insert((self.tunnel, id), Some(session));
+        }
         for session in change.sessions {
             let id = session.id();
             let result = match session.change {
@@ -87,8 +81,6 @@ impl<'a> SessionTransaction<'a> {
         if matches!(self.row.state(), TunnelState::Closing | TunnelState::Closed) {
             self.remove_all(change.terminate_cause, change.reason.map(Arc::new));
         }
-        let mut of_sessions = self.extensions.iter().filter(|change| change.session_id != 0);
-        of_sessions.try_for_each(|change| self.change_extensions(change))?;
         self.check_changed_lines()
     }
 
@@ -102,12 +94,17 @@ impl<'a> SessionTransaction<'a> {
         if self.row.state() != TunnelState::Established {
             return Err(Refusal::NotEstablished);
         }
+        if !self.table.rules().has_v17_rows {
+            row.drop_original().map_err(|_| Refusal::Malformed("an undecodable row cannot change"))?;
+            (row.encoded_len() <= ROW_OCTETS_MAX).ok_or(Refusal::Full("size of a session row"))?;
+        }
         check_row(&row)?;
         let before = self.get(self.tunnel, id).cloned();
         match &before {
             Some(before) => check_session_update(before, &row)?,
             None => self.check_new(id)?,
         }
+        check_vrf(before.as_ref().map(|session| &*session.row), &row)?;
         if let Some(key) = put.replaces {
             self.replace(&key, id, &row)?;
         }
@@ -117,42 +114,18 @@ impl<'a> SessionTransaction<'a> {
         let row = Arc::new(row);
         let before_open = before.as_ref().is_some_and(|session| session.row.is_open());
         let replaced = before.as_ref().is_some_and(|session| session.replaced);
-        let (accounted, extensions) =
-            before.map(|session| (session.accounted, session.extensions)).unwrap_or_default();
-        let accounted = self.queue_accounting_on_open(accounted, &row);
-        self.staged.effects.push(Effect::SessionChanged {
-            tunnel: self.tunnel,
-            session: id,
-            row: Arc::clone(&row),
-            before_open,
-            after_open: row.is_open(),
-        });
-        let after = Session { row, extensions, accounted, replaced };
-        self.staged.overlay.insert((self.tunnel, id), Some(after));
+        if before.as_ref().is_some_and(|session| session.row.grant.multi_line != row.grant.multi_line) {
+            self.changed_lines.push(id);
+        }
+        let accounted = self.queue_accounting_on_open(before.and_then(|session| session.accounted), &row);
+        self.announce(id, before_open, &row);
+        self.staged.overlay.insert((self.tunnel, id), Some(Session { row, accounted, replaced }));
         Ok(())
     }
 
-    /// Changes a session's extension list. Does nothing if the session is gone, which the same command may
-    /// have caused.
-    fn change_extensions(&mut self, change: &ExtensionChange) -> Result<(), Refusal> {
-        let id = change.session().ok_or(Refusal::Malformed("no session ID"))?;
-        let Some(mut session) = self.get(self.tunnel, id).cloned() else {
-            return Ok(());
-        };
-        session.extensions =
-            session.extensions.after(change).map_err(|refusal| refusal.of_session(Some(id)))?;
-        let row = Arc::clone(&session.row);
-        // A session that is already staged needs no second `SessionChanged` effect.
-        if self.staged.overlay.insert((self.tunnel, id), Some(session)).is_none() {
-            self.staged.effects.push(Effect::SessionChanged {
-                tunnel: self.tunnel,
-                session: id,
-                before_open: row.is_open(),
-                after_open: row.is_open(),
-                row,
-            });
-        }
-        Ok(())
+    fn announce(&mut self, session: SessionId, before_open: bool, row: &Arc<SessionRow>) {
+        let (tunnel, after_open, row) = (self.tunnel, row.is_open(), Arc::clone(row));
+        self.staged.effects.push(Effect::SessionChanged { tunnel, session, row, before_open, after_open });
     }
 
     /// Removes a session. Removing it again in a later revision is a bug in the proposer, and is refused.
@@ -190,11 +163,6 @@ impl<'a> SessionTransaction<'a> {
         let released = self.move_addresses(id, Some(&before.row), None);
         debug_assert!(released.is_ok(), "releasing never fails");
         self.queue_accounting_stop(self.tunnel, before.accounted, terminate_cause);
-        // The same command may have given the session its VRF. That entry matters most, should the list be full.
-        let with_vrf = self.vrfs.get(&id).map(ExtensionChange::set).and_then(|vrf| {
-            before.extensions.after(&vrf).or_else(|_| Extensions::default().after(&vrf)).ok()
-        });
-        self.staged.removed.push(((self.tunnel, id), with_vrf.unwrap_or(before.extensions)));
         let row = before.row;
         self.staged.effects.push(Effect::SessionRemoved { tunnel: self.tunnel, session: id, row, reason });
         self.staged.overlay.insert((self.tunnel, id), None);
@@ -216,13 +184,13 @@ impl<'a> SessionTransaction<'a> {
         if stale.row.ppp.is_none() {
             return Ok(());
         }
-        let any_user = key.any_user && self.table.version >= REPLACE_ANY_FROM;
+        let any_user = key.any_user && self.table.rules().replaces_any_user;
         if row.user().is_none() || (stale.row.user() != row.user() && !any_user) {
             return Err(Refusal::Address { session: by, why: AddressRefusal::OtherUser });
         }
         let holder = OwningSession { tunnel, session };
-        let (taken, vrf) = (address_ranges_of(row)?, self.vrf_id(holder));
-        let is_same_vrf = vrf == self.vrf_id(OwningSession { tunnel: self.tunnel, session: by });
+        let (taken, vrf) = (address_ranges_of(row)?, vrf_id(&stale.row));
+        let is_same_vrf = vrf == vrf_id(row);
         for span in address_ranges_of(&stale.row)? {
             // An address that the new session takes over is released under the new user's name, which
             // bypasses the hold-down.
@@ -233,7 +201,7 @@ impl<'a> SessionTransaction<'a> {
             self.table.addresses.change(vrf).release(span, holder, user, self.table.now_ms);
         }
         self.queue_accounting_stop(tunnel, stale.accounted, CAUSE_PORT_PREEMPTED);
-        let after = Arc::new(SessionRow { ppp: None, ..SessionRow::clone(&stale.row) });
+        let after = Arc::new(self.table.rules().replaced_row(&stale.row));
         self.staged.effects.push(Effect::SessionChanged {
             tunnel,
             session,
@@ -242,7 +210,7 @@ impl<'a> SessionTransaction<'a> {
             after_open: false,
         });
         self.staged.effects.push(Effect::SessionReplaced { tunnel, session, row: stale.row });
-        let after = Session { row: after, extensions: stale.extensions, accounted: None, replaced: true };
+        let after = Session { row: after, accounted: None, replaced: true };
         self.staged.overlay.insert((tunnel, session), Some(after));
         Ok(())
     }
@@ -260,17 +228,18 @@ impl<'a> SessionTransaction<'a> {
         if old == new {
             return Ok(());
         }
-        let (now_ms, vrf) = (self.table.now_ms, self.vrf_id(holder));
+        // A session with addresses cannot change its VRF.
+        let (now_ms, vrf) = (self.table.now_ms, after.or(before).map(vrf_id).unwrap_or_default());
+        let rules = self.table.rules();
         for span in old.iter().filter(|span| !new.contains(span)) {
             let user = before.and_then(SessionRow::user);
             self.table.addresses.change(vrf).release(*span, holder, user, now_ms);
         }
         for span in new.iter().filter(|span| !old.contains(span)) {
             let user = after.and_then(SessionRow::user);
-            let taken =
-                self.table.addresses.change(vrf).take(*span, holder, user, now_ms, self.table.version);
+            let taken = self.table.addresses.change(vrf).take(*span, holder, user, now_ms, rules);
             taken
-                .or_else(|why| self.share(*span, holder, why))
+                .or_else(|why| after.and_then(|row| self.share(*span, holder, row)).ok_or(why))
                 .map_err(|why| Refusal::Address { session: id, why })?;
         }
         Ok(())
@@ -339,10 +308,20 @@ fn check_row(row: &SessionRow) -> Result<(), Refusal> {
     if SessionState::try_from(row.state).is_err() {
         return Err(Refusal::Malformed("unknown session state"));
     }
-    if row.encoded_len() > SESSION_ROW_OCTETS_MAX {
-        return Err(Refusal::Full("size of a session row"));
+    (row.ppp.is_some() || row.grant.addresses.is_empty())
+        .ok_or(Refusal::Malformed("addresses without a link"))
+}
+
+/// A session gets its VRF no later than its first PPP state, and then keeps it. Addresses therefore never move between
+/// VRFs.
+fn check_vrf(before: Option<&SessionRow>, row: &SessionRow) -> Result<(), Refusal> {
+    if before.and_then(|row| row.grant.vrf.as_ref()) == row.grant.vrf.as_ref() {
+        return Ok(());
     }
-    Ok(())
+    if before.is_some_and(|row| row.grant.vrf.is_some() || row.ppp.is_some()) {
+        return Err(Refusal::Malformed("a session cannot change its VRF"));
+    }
+    (1..=VRF_ID_MAX.into()).contains(&vrf_id(row)).ok_or(Refusal::Malformed("invalid VRF"))
 }
 
 /// Checks that `row` is a valid update of the existing session.
@@ -357,13 +336,10 @@ fn check_session_update(before: &Session, row: &SessionRow) -> Result<(), Refusa
 }
 
 fn address_ranges_of(row: &SessionRow) -> Result<Vec<AddressRange>, Refusal> {
-    let Some(ppp) = &row.ppp else {
-        return Ok(Vec::new());
-    };
-    if ppp.addresses.len() > ADDRESSES_PER_SESSION_MAX {
+    if row.grant.addresses.len() > ADDRESSES_PER_SESSION_MAX {
         return Err(Refusal::Full("addresses of a session"));
     }
-    let spans = ppp.addresses.iter().map(AddressRange::of).collect::<Option<Vec<AddressRange>>>();
+    let spans = row.grant.addresses.iter().map(AddressRange::of).collect::<Option<Vec<AddressRange>>>();
     spans.ok_or(Refusal::Malformed("not an address or a prefix"))
 }
 
@@ -373,19 +349,12 @@ impl Table {
         &mut self,
         id: TunnelId,
         row: Arc<TunnelRow>,
-        extensions: Extensions,
         staged: StagedChanges,
         effects: &mut Vec<Effect>,
     ) {
         let now_ms = self.now_ms;
         self.addresses.commit();
-        self.just_removed.extend(staged.removed);
-        let changed = self.tunnel_mut(id);
-        (changed.row, changed.extensions) = (row, extensions);
-        let list_of = |(tunnel, event): &(TunnelId, AccountingEvent)| {
-            self.record_extensions(*tunnel, event, &staged.overlay)
-        };
-        let lists = Vec::from_iter(staged.events.iter().map(list_of));
+        self.tunnel_mut(id).row = row;
         for ((tunnel, session), after) in staged.overlay {
             let entry = self.tunnel_mut(tunnel);
             let count_before = entry.sessions.len();
@@ -402,18 +371,12 @@ impl Table {
             self.session_count = self.session_count + count_after - count_before;
         }
         effects.extend(staged.effects);
-        for ((tunnel, event), list) in staged.events.into_iter().zip(lists) {
-            let row = Arc::clone(&self.tunnels[&tunnel].row);
-            let local = row.local.clone().filter(|_| self.version >= TRAFFIC_FINAL_FROM);
-            let now = EventTime {
-                now_ms,
-                elapsed_ms: if self.version >= ELAPSED_FROM { self.elapsed_ms() } else { 0 },
-                unix_s: self.unix_s,
-            };
-            let sequence = self.outbox.push(event, tunnel, &row, local, now);
-            self.outbox.set_extensions(sequence, list);
+        let (rules, now) =
+            (self.rules(), EventTime { now_ms, elapsed_ms: self.elapsed_ms(), unix_s: self.unix_s });
+        for (tunnel, event) in staged.events {
+            let sequence = self.outbox.push(event, tunnel, &self.tunnels[&tunnel].row, now, rules);
             effects.push(Effect::RecordQueued { sequence });
-            while let Some(sequence) = self.outbox.evict_if_full(self.version) {
+            while let Some(sequence) = self.outbox.evict_if_full(rules) {
                 effects.push(Effect::AccountingLost { sequence });
             }
         }

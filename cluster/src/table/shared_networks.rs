@@ -8,14 +8,14 @@ use std::sync::Arc;
 use super::{Refusal, Table};
 use crate::commands::command::Kind;
 use crate::commands::{ChangeSharedNetworks, Command};
-use crate::limits::{SHARED_NETWORKS_FROM, SHARED_NETWORKS_MAX};
+use crate::limits::SHARED_NETWORKS_MAX;
 use crate::records::Prefix;
 
 /// The first address and the prefix length of each network. A change replaces the `Arc`.
 pub type SharedNetworks = Arc<BTreeSet<(Ipv4Addr, u8)>>;
 
 impl Command {
-    /// Adds and removes shared networks. The table must have reached [`SHARED_NETWORKS_FROM`].
+    /// Adds and removes shared networks.
     pub fn change_shared_networks(
         add: impl IntoIterator<Item = (Ipv4Addr, u8)>,
         remove: impl IntoIterator<Item = (Ipv4Addr, u8)>,
@@ -40,9 +40,6 @@ impl Table {
         add: &[Prefix],
         remove: &[Prefix],
     ) -> Result<(), Refusal> {
-        if self.version < SHARED_NETWORKS_FROM {
-            return Err(Refusal::Malformed("unknown command"));
-        }
         let mut networks = BTreeSet::clone(&self.shared_networks);
         for prefix in add {
             networks.insert(decode(prefix)?);

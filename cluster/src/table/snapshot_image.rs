@@ -14,10 +14,10 @@ use prost::Message;
 use super::accounting_outbox::PendingRecord;
 use super::address_index::ReleasedRange;
 use super::{Ownership, Session, Table, Tunnel};
-use crate::extensions::Extensions;
 use crate::failure_timeout_and_lease::Timers;
 use crate::limits::SNAPSHOT_VERSION;
-use crate::records::{SessionRow, TunnelRow};
+use crate::migrate::Rules;
+use crate::records::{RestingId, SessionRow, TunnelRow};
 use crate::snapshot;
 
 /// A chunk is complete once it holds this many bytes of rows.
@@ -33,7 +33,6 @@ pub struct TableImage {
     tunnels: BTreeMap<TunnelId, Arc<Tunnel>>,
     releases: Vec<Arc<ReleasedRange>>,
     outbox: Vec<Arc<PendingRecord>>,
-    outbox_extensions: BTreeMap<u64, Extensions>,
 }
 
 impl Table {
@@ -72,7 +71,6 @@ impl Table {
             tunnels: self.tunnels.clone(),
             releases: clone_all(&self.addresses.releases_by_address()),
             outbox: clone_all(&Vec::from_iter(self.outbox())),
-            outbox_extensions: self.outbox.extensions().clone(),
         }
     }
 }
@@ -91,7 +89,7 @@ impl TableImage {
     /// Encodes the tunnels that follow `after`, until a chunk is full. Returns the last encoded tunnel.
     fn encode_tunnels(&self, after: Option<TunnelId>, parts: &mut VecDeque<Vec<u8>>) -> Option<TunnelId> {
         let behind = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let mut part = SnapshotChunkBuilder::new(parts);
+        let mut part = SnapshotChunkBuilder::new(self, parts);
         let mut last = None;
         for (id, tunnel) in self.tunnels.range(behind) {
             part.tunnel(tunnel);
@@ -107,7 +105,7 @@ impl TableImage {
     /// Encodes one chunk of released addresses and accounting records ([`EncodePosition::Rest`]). Returns the
     /// next position, or `None` at the end.
     fn encode_releases_and_outbox(&self, from: usize, parts: &mut VecDeque<Vec<u8>>) -> Option<usize> {
-        let mut part = SnapshotChunkBuilder::new(parts);
+        let mut part = SnapshotChunkBuilder::new(self, parts);
         for at in from..self.releases.len() + self.outbox.len() {
             if !part.parts.is_empty() {
                 return Some(at);
@@ -122,13 +120,7 @@ impl TableImage {
                 part.add(release.encoded_len(), |snapshot| snapshot.releases.push(release));
             } else {
                 let record = self.outbox[at - self.releases.len()].to_record();
-                let (sequence, list) = (record.sequence, self.outbox_extensions.get(&record.sequence));
-                let list = list
-                    .map(|list| snapshot::RecordExtensions { sequence, entries: list.entries().to_vec() });
-                part.add(record.encoded_len() + list.as_ref().map_or(0, Message::encoded_len), |snapshot| {
-                    snapshot.outbox.push(record);
-                    snapshot.outbox_extensions.extend(list);
-                });
+                part.add(record.encoded_len(), |snapshot| snapshot.outbox.push(record));
             }
         }
         part.close();
@@ -192,25 +184,25 @@ impl<I: Borrow<TableImage>> Iterator for ImageParts<I> {
 /// Collects rows until they fill a chunk.
 struct SnapshotChunkBuilder<'a> {
     snapshot: snapshot::TableSnapshot,
+    rules: Rules,
     octets: usize,
     parts: &'a mut VecDeque<Vec<u8>>,
 }
 
 impl<'a> SnapshotChunkBuilder<'a> {
-    fn new(parts: &'a mut VecDeque<Vec<u8>>) -> Self {
-        Self { snapshot: snapshot::TableSnapshot::default(), octets: 0, parts }
+    fn new(image: &TableImage, parts: &'a mut VecDeque<Vec<u8>>) -> Self {
+        let rules = Rules::of(image.head.table_version);
+        Self { snapshot: snapshot::TableSnapshot::default(), rules, octets: 0, parts }
     }
 
     /// Adds a tunnel's row and then its sessions. Sessions that do not fit continue in the next chunk,
     /// without the row.
     fn tunnel(&mut self, tunnel: &Tunnel) {
         let row = TunnelRow::clone(&tunnel.row);
-        let extensions = tunnel.extensions.entries().to_vec();
-        let octets = row.encoded_len() + extensions.iter().map(Message::encoded_len).sum::<usize>();
+        let octets = row.encoded_len();
         let hold_down =
             tunnel.hold_down.iter().map(|(id, since)| hold_down_record(id.get(), *since)).collect();
-        let record =
-            snapshot::Tunnel { row: Some(row), sessions: Vec::new(), resting: hold_down, extensions };
+        let record = snapshot::Tunnel { row: Some(row), sessions: Vec::new(), resting: hold_down };
         self.add(octets, |snapshot| snapshot.tunnels.push(record));
         for (id, session) in &tunnel.sessions {
             let record = session_record(*id, session);
@@ -233,7 +225,7 @@ impl<'a> SnapshotChunkBuilder<'a> {
 
     fn close(&mut self) {
         self.octets = 0;
-        let part = std::mem::take(&mut self.snapshot).encode_to_vec();
+        let part = self.rules.stored_chunk(std::mem::take(&mut self.snapshot)).encode_to_vec();
         if !part.is_empty() {
             self.parts.push_back(part);
         }
@@ -260,7 +252,6 @@ fn session_record(id: SessionId, session: &Session) -> snapshot::Session {
         accounted: session.accounted.is_some(),
         accounted_row: accounted_row.filter(|row| **row != session.row).map(|row| SessionRow::clone(row)),
         replaced: session.replaced,
-        extensions: session.extensions.entries().to_vec(),
     }
 }
 
@@ -269,6 +260,6 @@ fn group_record(number: u32, group: &Ownership) -> snapshot::Group {
     snapshot::Group { group: number, owner: owner.get(), epoch: epoch.get(), incarnation }
 }
 
-fn hold_down_record(id: u16, since_ms: u64) -> snapshot::RestingId {
-    snapshot::RestingId { id: u32::from(id), since_ms }
+fn hold_down_record(id: u16, since_ms: u64) -> RestingId {
+    RestingId { id: u32::from(id), since_ms }
 }

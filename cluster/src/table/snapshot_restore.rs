@@ -6,17 +6,15 @@ use std::sync::Arc;
 use holdfast_protocol::TunnelId;
 use prost::Message;
 
-use super::accounting_outbox::PendingRecord;
 use super::address_index::{AddressIndexBuilder, AddressRange, OwningSession, ReleasedRange};
 use super::apply::peer_key;
 use super::vrf_addresses::{VrfAddresses, vrf_id};
 use super::{Ownership, Session, Table, Tunnel};
-use crate::extensions::Extensions;
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::{Epoch, Initiator, NodeId, session_id, tunnel_id};
 use crate::limits::{COMMAND_VERSION, SNAPSHOT_VERSION};
-use crate::records::{ExtensionEntry, MultiLine, TunnelState};
-use crate::snapshot;
+use crate::records::{RestingId, TunnelState};
+use crate::{migrate, snapshot};
 
 /// Why a table cannot be restored from a snapshot.
 #[derive(Debug, thiserror::Error)]
@@ -61,13 +59,15 @@ pub struct Restore {
 impl Restore {
     /// Adds one chunk, or several concatenated ones.
     pub fn part(&mut self, octets: &[u8]) -> Result<(), RestoreError> {
-        let part = snapshot::TableSnapshot::decode(octets)?;
+        let mut part = snapshot::TableSnapshot::decode(octets)?;
         if part.version > SNAPSHOT_VERSION {
             return Err(RestoreError::Version { found: part.version });
         }
         if part.version != 0 {
             self.head(&part)?;
         }
+        migrate::upgrade_chunk(&mut part)
+            .map_err(|_| RestoreError::Inconsistent("invalid extension list"))?;
         for tunnel in part.tunnels {
             self.tunnel(tunnel)?;
         }
@@ -75,24 +75,20 @@ impl Restore {
             self.release(release)?;
         }
         for record in part.outbox {
-            let pending = PendingRecord::from_record(record)
+            self.table
+                .outbox
+                .restore(record)
                 .ok_or(RestoreError::Inconsistent("invalid accounting record"))?;
-            self.table.outbox.insert(pending);
-        }
-        for list in part.outbox_extensions {
-            self.table.outbox.set_extensions(list.sequence, extensions(list.entries)?);
         }
         Ok(())
     }
 
     /// Returns the complete table.
     pub fn finish(self) -> Result<Table, RestoreError> {
-        let line = |of: OwningSession| {
-            self.table.tunnel(of.tunnel)?.session_extensions(of.session)?.get::<MultiLine>()
-        };
+        let line = |of: OwningSession| self.table.session(of.tunnel, of.session)?.grant.multi_line.as_deref();
         let may_share = |span: AddressRange, [one, other]: [OwningSession; 2]| {
             let lines = line(one).zip(line(other));
-            one != other && lines.is_some_and(|(one, other)| one.may_share(&other, &span.to_prefix()))
+            one != other && lines.is_some_and(|(one, other)| one.may_share(other, &span.to_prefix()))
         };
         let mut addresses = VrfAddresses::default();
         for (vrf, spans) in self.spans {
@@ -134,7 +130,7 @@ impl Restore {
         for &snapshot::Incarnation { node, incarnation } in &part.incarnations {
             table.incarnations.insert(NodeId::new(node), incarnation);
         }
-        for &snapshot::RestingId { id, since_ms } in &part.resting_tunnels {
+        for &RestingId { id, since_ms } in &part.resting_tunnels {
             let id = tunnel_id(id).ok_or(RestoreError::Inconsistent("invalid tunnel ID in hold-down"))?;
             table.hold_down.insert(id, since_ms);
         }
@@ -149,12 +145,8 @@ impl Restore {
                 let key = peer_key(&row).ok_or(RestoreError::Inconsistent("invalid tunnel peer"))?;
                 self.table.half_open.insert(key, id);
             }
-            let tunnel = Tunnel {
-                row: Arc::new(row),
-                extensions: extensions(record.extensions)?,
-                sessions: Default::default(),
-                hold_down: Default::default(),
-            };
+            let tunnel =
+                Tunnel { row: Arc::new(row), sessions: Default::default(), hold_down: Default::default() };
             self.table.tunnels.insert(id, Arc::new(tunnel));
         }
         let id = self.last_tunnel.ok_or(RestoreError::Inconsistent("sessions without a tunnel"))?;
@@ -162,7 +154,7 @@ impl Restore {
             self.session(id, session)?;
         }
         let tunnel = self.table.tunnel_mut(id);
-        for snapshot::RestingId { id, since_ms } in record.resting {
+        for RestingId { id, since_ms } in record.resting {
             let id = session_id(id).ok_or(RestoreError::Inconsistent("invalid session ID in hold-down"))?;
             tunnel.hold_down.insert(id, since_ms);
         }
@@ -175,9 +167,8 @@ impl Restore {
         let row = Arc::new(row);
         let session = row.id().ok_or(RestoreError::Inconsistent("invalid session ID"))?;
         let holder = OwningSession { tunnel, session };
-        let extensions = extensions(record.extensions)?;
-        let spans = self.spans.entry(vrf_id(&extensions)).or_default();
-        for prefix in row.ppp.iter().flat_map(|ppp| &ppp.addresses) {
+        let spans = self.spans.entry(vrf_id(&row)).or_default();
+        for prefix in &row.grant.addresses {
             let span = AddressRange::of(prefix).ok_or(RestoreError::Inconsistent("invalid address"))?;
             spans.hold(span, holder);
         }
@@ -185,7 +176,7 @@ impl Restore {
             true => Some(record.accounted_row.map_or_else(|| Arc::clone(&row), Arc::new)),
             false => None,
         };
-        let value = Session { row, extensions, accounted, replaced: record.replaced };
+        let value = Session { row, accounted, replaced: record.replaced };
         if self.table.tunnel_mut(tunnel).sessions.insert(session, value).is_some() {
             return Err(RestoreError::Inconsistent("duplicate session"));
         }
@@ -201,8 +192,4 @@ impl Restore {
         self.spans.entry(record.vrf).or_default().release(release);
         Ok(())
     }
-}
-
-fn extensions(entries: Vec<ExtensionEntry>) -> Result<Extensions, RestoreError> {
-    Extensions::from_entries(entries).map_err(|_| RestoreError::Inconsistent("invalid extension list"))
 }

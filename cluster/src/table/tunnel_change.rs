@@ -3,61 +3,69 @@
 
 use std::sync::Arc;
 
-use super::Table;
-use super::apply::{check_row_size, peer_key, tunnel_extensions};
+use super::apply::peer_key;
 use super::apply_result::{Effect, Refusal};
 use super::session_changes::SessionTransaction;
-use crate::commands::{ChangeTunnel, ExtensionChange, TunnelUpdate};
+use super::{Table, Tunnel};
+use crate::commands::{ChangeTunnel, TunnelUpdate};
 use crate::ids::Generation;
 use crate::limits::SESSION_CHANGES_MAX;
+use crate::migrate::Rewrites;
 use crate::records::{TunnelRow, TunnelState};
 
 impl Table {
-    /// Applies a change atomically.
-    ///
-    /// A change with the current generation and a revision up to the row's is a resubmission. It is accepted
-    /// again, without effect.
+    /// Returns `None` for a resubmission: a change with the current generation and a revision up to the row's. It is
+    /// accepted again, without effect.
+    pub(super) fn tunnel_to_change(
+        &self,
+        tunnel: u32,
+        generation: u64,
+        revision: u64,
+    ) -> Result<Option<&Tunnel>, Refusal> {
+        let (_, tunnel) = self.find(tunnel)?;
+        self.check_generation(&tunnel.row, Generation::new(generation))?;
+        let current = tunnel.row.revision;
+        match revision.saturating_sub(current) {
+            0 => Ok(None),
+            1 => Ok(Some(tunnel)),
+            _ => Err(Refusal::RevisionGap { revision, current }),
+        }
+    }
+
+    /// Atomically applies a change that [`Self::tunnel_to_change`] has admitted.
     pub(super) fn change_tunnel(
         &mut self,
         mut change: ChangeTunnel,
-        extensions: &[ExtensionChange],
+        rewrites: Rewrites,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refusal> {
         let (id, tunnel) = self.find(change.tunnel_id)?;
-        self.check_generation(&tunnel.row, Generation::new(change.generation))?;
-        if change.revision <= tunnel.row.revision {
-            return Ok(());
-        }
         let before = Arc::clone(&tunnel.row);
-        let row = Arc::new(self.updated_row(&before, &mut change)?);
-        let list = tunnel_extensions(&tunnel.extensions, extensions)?;
-        let mut transaction = SessionTransaction::new(self, id, Arc::clone(&row), extensions);
-        if let Err(refusal) = transaction.run(change) {
+        let row = rewrites.tunnel.map_or_else(|| TunnelRow::clone(&before), |row| *row);
+        let row = Arc::new(self.updated_row(row, &mut change)?);
+        let mut transaction = SessionTransaction::new(self, id, Arc::clone(&row));
+        if let Err(refusal) = transaction.run(change, rewrites.sessions) {
             self.addresses.rollback();
             return Err(refusal);
         }
         let staged = transaction.finish();
         self.reindex_half_open(&before, &row);
         effects.push(Effect::TunnelChanged { tunnel: id, row: Arc::clone(&row) });
-        self.commit(id, row, list, staged, effects);
+        self.commit(id, row, staged, effects);
         Ok(())
     }
 
     /// Returns the tunnel's row after the change. Sessions are handled separately.
-    fn updated_row(&self, before: &TunnelRow, change: &mut ChangeTunnel) -> Result<TunnelRow, Refusal> {
-        let (revision, current) = (change.revision, before.revision);
-        if revision.saturating_sub(current) > 1 {
-            return Err(Refusal::RevisionGap { revision, current });
-        }
+    fn updated_row(&self, mut row: TunnelRow, change: &mut ChangeTunnel) -> Result<TunnelRow, Refusal> {
         if change.sessions.len() > SESSION_CHANGES_MAX {
             return Err(Refusal::Full("session changes in one change"));
         }
-        let mut row = before.clone();
         row.generation = change.generation;
-        row.revision = revision;
+        row.revision = change.revision;
         super::sequence_numbers::advance(&mut row, change)?;
-        if let Some(update) = change.update.take() {
-            self.update(&mut row, update)?;
+        if change.notes.is_some() || change.update.is_some() {
+            row.notes = change.notes.take().unwrap_or(row.notes);
+            self.update(&mut row, change.update.take().unwrap_or_default())?;
         }
         Ok(row)
     }
@@ -72,7 +80,11 @@ impl Table {
         if let Some(deadline_ms) = update.deadline_ms {
             row.deadline_ms = deadline_ms;
         }
-        row.apply_sccrp_fields(&update).map_err(|_| Refusal::Malformed("unreadable answer of the peer"))?;
+        if let Some(answer) = update.answer.filter(|_| row.dialled) {
+            (row.peer_tunnel_id, row.host_name) = (answer.peer_tunnel_id, answer.host_name);
+            (row.peer_window, row.reply_port) = (answer.peer_window, answer.reply_port);
+            row.v3 = answer.v3.filter(|_| row.v3.is_some()).map(Box::new);
+        }
         if let Some(reason) = update.close_reason {
             row.close_reason = Some(reason);
         }
@@ -84,7 +96,7 @@ impl Table {
                 self.check_half_open(key)?;
             }
         }
-        check_row_size(row)
+        self.check_row_size(row)
     }
 
     fn reindex_half_open(&mut self, before: &TunnelRow, after: &TunnelRow) {

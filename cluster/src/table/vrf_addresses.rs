@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_protocol::{SessionId, TunnelId};
-
 use super::Table;
 use super::address_index::{AddressIndex, ReleasedRange};
-use crate::extensions::Extensions;
-use crate::records::{Prefix, Vrf};
+use crate::records::{Prefix, SessionRow};
 
 /// The ID of the default VRF.
 pub(super) const DEFAULT_VRF: u32 = 0;
@@ -23,9 +20,8 @@ pub(crate) struct VrfAddresses {
     pub(crate) unchecked: bool,
 }
 
-/// The ID of the VRF of a session with this extension list.
-pub(super) fn vrf_id(list: &Extensions) -> u32 {
-    list.get::<Vrf>().map_or(DEFAULT_VRF, |vrf| vrf.id)
+pub(super) fn vrf_id(row: &SessionRow) -> u32 {
+    row.grant.vrf.as_ref().map_or(DEFAULT_VRF, |vrf| vrf.id)
 }
 
 impl VrfAddresses {
@@ -72,18 +68,6 @@ impl VrfAddresses {
 }
 
 impl Table {
-    /// Returns a session's VRF, or `None` for the default VRF. It also knows the sessions that the last log entry has
-    /// removed, because the effects of that entry contain their addresses.
-    #[cfg(test)]
-    pub(crate) fn session_vrf(&self, tunnel: TunnelId, session: SessionId) -> Option<Vrf> {
-        self.last_extensions(tunnel, session)?.get()
-    }
-
-    pub(super) fn last_extensions(&self, tunnel: TunnelId, session: SessionId) -> Option<&Extensions> {
-        let current = self.tunnel(tunnel).and_then(|tunnel| tunnel.session_extensions(session));
-        current.or_else(|| self.just_removed.get(&(tunnel, session)))
-    }
-
     /// Like [`Self::released`], for the addresses and prefixes of the VRF with this ID. 0 is the default VRF.
     pub fn released_in_vrf(&self, vrf: u32) -> impl Iterator<Item = (Prefix, u64, Arc<[u8]>)> + '_ {
         let releases = self.addresses.of(vrf).into_iter().flat_map(AddressIndex::releases);

@@ -29,6 +29,5 @@ use holdfast_cluster::records::SessionRow;
 /// Returns the RADIUS server group for a session's accounting, which is the group that authenticated it.
 /// Returns `None` for local users, which have no accounting.
 pub fn server_group(session: &SessionRow) -> Option<&str> {
-    let identity = session.ppp.as_ref()?.identity.as_ref()?;
-    Some(identity.server_group.as_str()).filter(|group| !group.is_empty())
+    Some(session.grant.identity.server_group.as_str()).filter(|group| !group.is_empty())
 }

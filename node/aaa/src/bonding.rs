@@ -11,12 +11,12 @@ use holdfast_ppp::mppe::Mode;
 /// # Errors
 /// The reason to reject the login.
 pub fn check(config: &Config, profile: &SubscriberProfile, is_sequenced: bool) -> Result<(), BondObstacle> {
-    let terms = AggregateTerms { policy: &profile.service.policy, ..AggregateTerms::default() };
+    let terms = AggregateTerms { policy: &profile.grant.service.policy, ..AggregateTerms::default() };
     match () {
         () if profile.line.bond.is_none() => Ok(()),
         () if is_sequenced => Err(BondObstacle::Sequenced),
         () if profile.mppe == Some(Mode::Required) => Err(BondObstacle::Encrypted),
-        () if RateLimit::new(profile.service.rate_down, 0).is_none() => Err(BondObstacle::NoRate),
+        () if RateLimit::new(profile.grant.service.rate_down, 0).is_none() => Err(BondObstacle::NoRate),
         () if config.polices(&terms) => Err(BondObstacle::Policed),
         () => Ok(()),
     }
@@ -40,8 +40,8 @@ mod tests {
         let config = parse(CONFIG).expect("valid");
         let obstacle = |names: &[&str], rate_down, mppe, is_sequenced| {
             let mut profile = SubscriberProfile::default();
-            (profile.service.rate_down, profile.mppe) = (rate_down, Some(mppe));
-            profile.service.filters = names.iter().map(|name| (*name).to_owned()).collect();
+            (profile.grant.service.rate_down, profile.mppe) = (rate_down, Some(mppe));
+            profile.grant.service.filters = names.iter().map(|name| (*name).to_owned()).collect();
             Policies::of(&config).complete_login(&mut profile).expect("known names");
             check(&config, &profile, is_sequenced).err()
         };

@@ -42,7 +42,7 @@ pub fn apply_defaults<'c>(
         of_lac.or_else(|| kind(&login.pools).clone()).filter(|_| space.vrf.is_none())
     };
     // A missing prefix means "use the default" in a RADIUS reply, but `ipv6 = false` for a [[user]].
-    let by_radius = !profile.identity.server_group.is_empty();
+    let by_radius = !profile.grant.identity.server_group.is_empty();
     let choice = |named, has| PrefixPoolSelector { space, named, has, by_radius };
     choice(named(|pools| &pools.link), |pool| !pool.ipv6.link.is_empty()).apply(&mut profile.link_prefix);
     choice(named(|pools| &pools.delegated), |pool| !pool.ipv6.delegated.is_empty())
@@ -150,7 +150,7 @@ mod tests {
 
     fn by_radius(ipv4: Option<AddressAssignment>) -> SubscriberProfile {
         let mut profile = SubscriberProfile { ipv4, ..SubscriberProfile::default() };
-        profile.identity.server_group = "default".into();
+        profile.grant.identity.server_group = "default".into();
         profile
     }
 

@@ -6,12 +6,11 @@
 
 use std::collections::HashMap;
 
+use holdfast_cluster::records::Grant;
 use holdfast_config::{Config, Mppe, UserConfig, UserPrefixes};
 use holdfast_lns::rows::multi_line::LineSettings;
 use holdfast_lns::rows::vrf::VrfSettings;
-use holdfast_lns::subscriber_profile::{
-    AddressAssignment, PrefixAssignment, Route, ServiceSettings, SubscriberProfile,
-};
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, Route, SubscriberProfile};
 use holdfast_ppp::mppe::{Keys, Mode};
 use holdfast_ppp::{AuthRequest, Secret};
 use holdfast_telemetry::names;
@@ -160,10 +159,7 @@ impl LocalUsers {
             delegated_prefix: user.prefix(user.ipv6.delegated_prefix),
             interface_id: user.ipv6.interface_id,
             max_sessions: user.max_sessions,
-            service: ServiceSettings {
-                policy: user.policy.clone().unwrap_or_default(),
-                ..ServiceSettings::default()
-            },
+            grant: Grant::of_policy(user.policy.clone().unwrap_or_default()),
             routes: user.routes.clone(),
             route_tags: user.routes.iter().filter_map(|route| Some((*route, user.route_tag?))).collect(),
             line: LineSettings { group: user.line_group.clone(), ..LineSettings::default() },
@@ -189,7 +185,7 @@ pub fn check_session_limit(
     // A fixed address that is not shared already limits its user to one session, because a new login replaces the
     // stale session.
     let replaces =
-        matches!(profile.ipv4, Some(AddressAssignment::Fixed(_))) && profile.line.granted.is_none();
+        matches!(profile.ipv4, Some(AddressAssignment::Fixed(_))) && profile.grant.multi_line.is_none();
     let Some(limit) = profile.max_sessions.filter(|_| !replaces) else {
         return Ok(());
     };

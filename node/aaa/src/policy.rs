@@ -6,11 +6,13 @@ pub mod sources;
 
 use std::collections::{HashMap, HashSet};
 
+use holdfast_cluster::records::{Grant, Service};
 use holdfast_config::radius_attributes::Direction;
 use holdfast_config::{Config, FilterConfig, PolicyConfig};
+use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
 use holdfast_lns::rows::multi_line::LineSettings;
 use holdfast_lns::session_change::SessionSettingsChange;
-use holdfast_lns::subscriber_profile::{ServiceSettings, SubscriberProfile};
+use holdfast_lns::subscriber_profile::SubscriberProfile;
 
 use super::filter_names::FilterScope;
 
@@ -114,7 +116,7 @@ impl Policies {
             profile.vrf.of_default_policy =
                 profile.vrf.of_default_policy.take().or_else(|| default.vrf.clone());
             for filter in &default.filters {
-                self.add_filter(&mut profile.service.filters, scope.name(filter));
+                self.add_filter(&mut profile.grant.service.filters, scope.name(filter));
             }
         }
         Ok(unknown)
@@ -130,9 +132,9 @@ impl Policies {
     }
 
     fn apply(&self, profile: &mut SubscriberProfile) -> Result<AppliedPolicies, UnknownPolicy> {
-        let service = &mut profile.service;
+        let service = &mut profile.grant.service;
         let up = std::mem::take(&mut service.policy);
-        let down = std::mem::take(&mut service.policy_down);
+        let down = std::mem::take(&mut profile.policy_down);
         let by_filter_id = std::mem::take(&mut service.filters);
         let own = match (up.is_empty(), down.is_empty()) {
             (true, true) => vec![],
@@ -174,7 +176,7 @@ impl Policies {
                 self.add_filter(&mut filters, name);
             }
         }
-        profile.service.filters = filters;
+        profile.grant.service.filters = filters;
         Ok(AppliedPolicies { unknown, has_policy })
     }
 
@@ -205,22 +207,14 @@ impl Policies {
         if change.policy.is_none() && change.policy_down.is_none() && change.filters.is_none() {
             return Ok(());
         }
-        let service = ServiceSettings {
-            policy: change.policy.clone().unwrap_or_default(),
-            policy_down: change.policy_down.take().unwrap_or_default(),
-            filters: change.filters.clone().unwrap_or_default(),
-            rate_up: change.rate_up.unwrap_or(0),
-            rate_down: change.rate_down.unwrap_or(0),
-            burst_up: change.burst_up.unwrap_or(0),
-            burst_down: change.burst_down.unwrap_or(0),
-            ..ServiceSettings::default()
-        };
-        let mut profile = SubscriberProfile { service, ..SubscriberProfile::default() };
+        let mut profile = requested_by(change);
+        change.policy_down = None;
         let AppliedPolicies { mut unknown, has_policy: [up, down] } = self.apply(&mut profile)?;
         if let Some(name) = unknown.pop() {
             return Err(UnknownPolicy(name));
         }
-        let service = profile.service;
+        let [line_up, line_down] = LineRatePolicy::of(&profile.grant);
+        let Grant { service, session_timeout_s, idle_timeout_s, .. } = profile.grant;
         change.filters = Some(service.filters);
         if service.policy.is_empty() {
             return Ok(());
@@ -228,17 +222,32 @@ impl Policies {
         change.policy = Some(service.policy);
         if up {
             (change.rate_up, change.burst_up) = (Some(service.rate_up), Some(service.burst_up));
-            change.line_up = Some(service.line_up);
+            change.line_up = Some(line_up);
         }
         if down {
             (change.rate_down, change.burst_down) = (Some(service.rate_down), Some(service.burst_down));
-            change.line_down = Some(service.line_down);
+            change.line_down = Some(line_down);
         }
-        let set = |seconds: u32| Some(seconds).filter(|seconds| *seconds > 0);
-        change.session_timeout_s = change.session_timeout_s.or(set(profile.session_timeout_s));
-        change.idle_timeout_s = change.idle_timeout_s.or(set(profile.idle_timeout_s));
+        change.grant.session_timeout_s = change.grant.session_timeout_s.or(session_timeout_s);
+        change.grant.idle_timeout_s = change.grant.idle_timeout_s.or(idle_timeout_s);
         Ok(())
     }
+}
+
+/// The policies, filters and rates of a CoA change, as a login would have them.
+fn requested_by(change: &SessionSettingsChange) -> SubscriberProfile {
+    let service = Service {
+        policy: change.policy.clone().unwrap_or_default(),
+        filters: change.filters.clone().unwrap_or_default(),
+        rate_up: change.rate_up.unwrap_or(0),
+        rate_down: change.rate_down.unwrap_or(0),
+        burst_up: change.burst_up.unwrap_or(0),
+        burst_down: change.burst_down.unwrap_or(0),
+        ..Service::default()
+    };
+    let (grant, policy_down) =
+        (Grant { service, ..Grant::default() }, change.policy_down.clone().unwrap_or_default());
+    SubscriberProfile { grant, policy_down, ..SubscriberProfile::default() }
 }
 
 /// The first policy with `multi_line` decides.
@@ -251,8 +260,8 @@ fn apply_multi_line(line: &mut LineSettings, policy: &PolicyConfig) {
 /// Copies a policy's values into the unset fields of a profile, for one `direction` or, with `None`, for
 /// both.
 fn apply_policy(profile: &mut SubscriberProfile, policy: &PolicyConfig, direction: Option<Direction>) {
-    let seconds = |timeout: std::time::Duration| u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX);
-    let service = &mut profile.service;
+    let (service, grant_lines) =
+        (&mut profile.grant.service, [&mut profile.grant.line_up, &mut profile.grant.line_down]);
     if service.policy.is_empty() {
         service.policy.clone_from(&policy.name);
     } else if direction == Some(Direction::Down) && service.policy != policy.name {
@@ -265,19 +274,18 @@ fn apply_policy(profile: &mut SubscriberProfile, policy: &PolicyConfig, directio
     if direction != Some(Direction::Up) && service.rate_down == 0 {
         (service.rate_down, service.burst_down) = (policy.rate_down, policy.burst_down);
     }
-    let [line_up, line_down] = policy.line_rates();
-    if direction != Some(Direction::Down) && !service.line_up.is_set() {
-        service.line_up = line_up;
-    }
-    if direction != Some(Direction::Up) && !service.line_down.is_set() {
-        service.line_down = line_down;
+    for ((own, rate), other) in
+        grant_lines.into_iter().zip(policy.line_rates()).zip([Direction::Down, Direction::Up])
+    {
+        *own = own.or(rate.to_row().filter(|_| direction != Some(other)));
     }
     apply_multi_line(&mut profile.line, policy);
-    if profile.session_timeout_s == 0 {
-        profile.session_timeout_s = seconds(policy.session_timeout);
-    }
-    if profile.idle_timeout_s == 0 {
-        profile.idle_timeout_s = seconds(policy.idle_timeout);
+    for (own, timeout) in [
+        (&mut profile.grant.session_timeout_s, policy.session_timeout),
+        (&mut profile.grant.idle_timeout_s, policy.idle_timeout),
+    ] {
+        let of_policy = u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX);
+        *own = own.iter().copied().chain([of_policy]).find(|seconds| *seconds > 0);
     }
 }
 
@@ -318,28 +326,28 @@ mod tests {
     }
 
     fn profile(policy: &str, filters: &[&str], rate_up: u64) -> SubscriberProfile {
-        let service = ServiceSettings {
+        let service = Service {
             policy: policy.to_owned(),
             filters: filters.iter().map(|name| (*name).to_owned()).collect(),
             rate_up,
-            ..ServiceSettings::default()
+            ..Service::default()
         };
-        SubscriberProfile { service, ..SubscriberProfile::default() }
+        SubscriberProfile { grant: Grant { service, ..Grant::default() }, ..SubscriberProfile::default() }
     }
 
     #[test]
     fn policy_fills_only_unset_profile_fields() {
         let mut own = profile("basic", &[], 7_000);
         policies().complete(&mut own).expect("policy exists");
-        let service = &own.service;
+        let service = &own.grant.service;
         assert_eq!(
-            (service.rate_up, service.rate_down, service.burst_down, own.idle_timeout_s),
+            (service.rate_up, service.rate_down, service.burst_down, own.grant.idle_timeout_s()),
             (7_000, 10_000_000, 4_000, 600)
         );
         let mut both = profile("", &["fast", "basic"], 0);
         policies().complete(&mut both).expect("policies exist");
-        assert_eq!((both.service.rate_up, both.idle_timeout_s), (9_000_000, 600));
-        assert_eq!(both.service.policy, "fast");
+        assert_eq!((both.grant.service.rate_up, both.grant.idle_timeout_s()), (9_000_000, 600));
+        assert_eq!(both.grant.service.policy, "fast");
     }
 
     #[test]
@@ -352,23 +360,26 @@ mod tests {
         ] {
             let mut profile = profile(policy, named, 0);
             policies().complete(&mut profile).expect("policies exist");
-            assert_eq!(profile.service.filters, expected, "{policy} {named:?}");
+            assert_eq!(profile.grant.service.filters, expected, "{policy} {named:?}");
         }
         let mut filter_as_policy = profile("", &["garden"], 0);
         policies().complete(&mut filter_as_policy).expect("policy exists");
-        assert_eq!((filter_as_policy.service.policy.as_str(), filter_as_policy.service.rate_up), ("", 0));
+        assert_eq!(
+            (filter_as_policy.grant.service.policy.as_str(), filter_as_policy.grant.service.rate_up),
+            ("", 0)
+        );
     }
 
     #[test]
     fn coa_policy_change_replaces_rates_but_filter_change_does_not() {
         let named = |names: &[&str]| SessionSettingsChange {
             filters: Some(names.iter().map(|name| (*name).to_owned()).collect()),
-            session_timeout_s: Some(9),
+            grant: Grant { session_timeout_s: Some(9), ..Grant::default() },
             ..SessionSettingsChange::default()
         };
         let mut change = named(&["basic"]);
         policies().complete_change(&mut change).expect("policy exists");
-        let timeouts = (change.session_timeout_s, change.idle_timeout_s);
+        let timeouts = (change.grant.session_timeout_s, change.grant.idle_timeout_s);
         assert_eq!((change.rate_up, change.rate_down), (Some(1_000_000), Some(10_000_000)));
         assert_eq!(timeouts, (Some(9), Some(600)));
         assert_eq!(
@@ -412,7 +423,7 @@ mod tests {
         ] {
             let mut profile = profile(policy, filters, 0);
             assert_eq!(policies.complete(&mut profile).expect("the login is accepted"), unknown);
-            let service = &profile.service;
+            let service = &profile.grant.service;
             assert_eq!((service.policy.as_str(), service.rate_up), expected, "{policy} {filters:?}");
             assert_eq!(service.filters, ["no-mail"]);
         }
@@ -425,11 +436,11 @@ mod tests {
     #[test]
     fn each_direction_may_have_a_policy_of_its_own() {
         let mut both = profile("basic", &[], 0);
-        both.service.policy_down = "fast".to_owned();
+        both.policy_down = "fast".to_owned();
         policies().complete(&mut both).expect("policies exist");
-        let service = &both.service;
+        let service = &both.grant.service;
         assert_eq!((service.rate_up, service.rate_down), (1_000_000, 90_000_000));
-        assert_eq!((service.policy.as_str(), service.policy_down.as_str()), ("basic/fast", ""));
+        assert_eq!((service.policy.as_str(), both.policy_down.as_str()), ("basic/fast", ""));
         let mut change = SessionSettingsChange {
             policy: Some("fast".to_owned()),
             policy_down: Some("basic".to_owned()),

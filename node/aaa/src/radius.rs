@@ -22,6 +22,7 @@ mod rate_formats;
 pub mod rates_and_filters;
 pub mod reply;
 pub mod request;
+pub(crate) mod stored_values;
 mod tunnel_attributes;
 pub(crate) mod unsupported;
 pub mod vrf_names;

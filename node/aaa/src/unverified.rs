@@ -5,11 +5,10 @@ mod availability;
 mod recovery;
 
 pub use availability::{OUTAGE_AFTER, RadiusAvailability};
+use holdfast_cluster::records::Grant;
 use holdfast_cluster::records::Unverified;
 use holdfast_config::{Config, LacConfig};
-use holdfast_lns::subscriber_profile::{
-    AddressAssignment, PrefixAssignment, ServiceSettings, SubscriberProfile,
-};
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
 use holdfast_ppp::{AuthRequest, Credential};
 pub use recovery::{Recovery, UnconfirmedStops};
 
@@ -44,9 +43,11 @@ pub fn profile(config: &Config, lac: &LacConfig, mark: Unverified) -> Option<Sub
         ipv4: source(pool.prefixes.is_empty()).map(AddressAssignment::Pool),
         link_prefix: source(pool.ipv6.link.is_empty()).map(PrefixAssignment::Pool),
         delegated_prefix: source(pool.ipv6.delegated.is_empty()).map(PrefixAssignment::Pool),
-        service: ServiceSettings { policy: policy.name.clone(), ..ServiceSettings::default() },
-        session_timeout_s: if needs_timeout { REJECTED_TIMEOUT_S } else { 0 },
-        unverified: Some(Box::new(mark)),
+        grant: Grant {
+            session_timeout_s: needs_timeout.then_some(REJECTED_TIMEOUT_S),
+            unverified: Some(Box::new(mark)),
+            ..Grant::of_policy(policy.name.clone())
+        },
         ..SubscriberProfile::default()
     })
 }
@@ -92,7 +93,7 @@ mod tests {
         let config = Config::parse("h.toml".as_ref(), FILE, []).expect("valid");
         let timeout = |why| {
             let mark = Unverified::new(&holdfast_lns::reason::of(why, ""));
-            profile(&config, &config.lacs[0], mark).map(|it| it.session_timeout_s)
+            profile(&config, &config.lacs[0], mark).map(|it| it.grant.session_timeout_s())
         };
         assert_eq!([Why::WrongPassword, Why::RadiusSilent].map(timeout), [Some(600), None]);
     }

@@ -43,8 +43,13 @@ pub fn authorize<'c>(
     user: &[u8],
     profile: &mut SubscriberProfile,
 ) -> Result<AddressSpace<'c>, VrfRefusal> {
-    let space = select(config, user, &mut profile.vrf)?;
-    ServerGroup::new(config, &profile.identity.server_group).check_vrf(user, &profile.vrf)?;
+    let space = select(config, user, &profile.vrf)?;
+    ServerGroup::new(config, &profile.grant.identity.server_group).check_vrf(
+        user,
+        space.name(),
+        &profile.vrf,
+    )?;
+    profile.grant.vrf = space.vrf.map(|vrf| Box::new(Vrf { id: vrf.id.into(), name: vrf.name.clone() }));
     Ok(space)
 }
 
@@ -52,7 +57,7 @@ pub fn authorize<'c>(
 pub fn select<'c>(
     config: &'c Config,
     user: &[u8],
-    settings: &mut VrfSettings,
+    settings: &VrfSettings,
 ) -> Result<AddressSpace<'c>, VrfError> {
     let realm = config.realm_of(user);
     let name = settings.named.first().or_else(|| realm?.vrf.as_ref()).or(settings.of_default_policy.as_ref());
@@ -63,10 +68,7 @@ pub fn select<'c>(
     if let Some(realm) = realm.filter(|realm| !realm.allows_vrf(name)) {
         return Err(VrfError::NotAllowed { realm: realm.name.clone(), vrf: name.to_owned() });
     }
-    let space = config.spaces().find(|space| space.name() == name);
-    let space = space.ok_or_else(|| VrfError::Unknown(name.to_owned()))?;
-    settings.granted = space.vrf.map(|vrf| Box::new(Vrf::new(vrf.id, vrf.name.clone())));
-    Ok(space)
+    config.spaces().find(|space| space.name() == name).ok_or_else(|| VrfError::Unknown(name.to_owned()))
 }
 
 /// Tells the pools of all VRFs how long the table's clock has stood still within the last hold-down time.

@@ -8,6 +8,7 @@
 mod action;
 pub mod dictionary;
 mod name;
+mod stored;
 pub mod table;
 
 pub use action::{
@@ -15,3 +16,4 @@ pub use action::{
     RateOrFilterAttribute, SessionAttribute, TunnelAttribute, UnsupportedRestriction,
 };
 pub use name::AttributeName;
+pub use stored::{GrantField, StoredValue};

@@ -6,7 +6,7 @@
 //! evicted one, so it is not applied. The local clock is not used: a request that arrives out of order is
 //! applied if the stored history reaches back to its timestamp.
 
-use holdfast_cluster::records::{AppliedCoaRequest, AppliedCoaRequests, SessionRow};
+use holdfast_cluster::records::{AppliedCoaRequest, SessionRow};
 use serde::{Deserialize, Serialize};
 
 /// Number of CoA requests stored per session.
@@ -62,7 +62,7 @@ pub(crate) fn check_replay(row: &SessionRow, mark: CoaRequestId) -> ReplayCheck 
 /// Records an applied request in the row. If the history is full, evicts the request with the oldest
 /// timestamp.
 pub(crate) fn record_applied(row: &mut SessionRow, mark: CoaRequestId) {
-    let history = row.coa_requests.get_or_insert_with(AppliedCoaRequests::default);
+    let history = row.coa_requests.get_or_insert_default();
     history.followed.push(AppliedCoaRequest { made_at: mark.made_at, signature: mark.signature });
     while history.followed.len() > REPLAY_HISTORY_MAX {
         let first = (0..history.followed.len()).min_by_key(|at| history.followed[*at].made_at);

@@ -9,7 +9,7 @@
 //! These steps go into the table as one change, together with the row that opens the session. The
 //! intermediate rows are not open, so they cause no accounting and no forwarding.
 
-use holdfast_cluster::records::{PppRow, Prefix, SessionRow};
+use holdfast_cluster::records::{Grant, PppRow, Prefix, SessionRow};
 
 /// A network in hold-down, and its previous user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,14 @@ impl ReusedPrefix {
     pub fn steps(self, row: &SessionRow) -> [SessionRow; 3] {
         let holder = row.user().unwrap_or_default();
         let step = |user: &[u8], addresses: Vec<Prefix>| SessionRow {
-            ppp: Some(PppRow { user: user.to_vec(), addresses, ..PppRow::default() }),
+            ppp: Some(PppRow { user: user.to_vec(), ..PppRow::default() }),
+            grant: Grant {
+                addresses,
+                link_prefix: None,
+                delegated_prefix: None,
+                routes: Vec::new(),
+                ..row.grant.clone()
+            },
             ..row.clone()
         };
         [

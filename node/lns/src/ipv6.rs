@@ -18,7 +18,7 @@ mod site_prefix_request;
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
-use holdfast_cluster::records::{PppRow, Prefix};
+use holdfast_cluster::records::{PppRow, Prefix, SessionRow};
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp::{Seed, frame};
 use ipnet::Ipv6Net;
@@ -70,12 +70,12 @@ impl Ipv6Services {
         self.carried = octets;
     }
 
-    /// Handles an IPv6 packet addressed to the LNS. `ppp` is the session's row, and `duid` identifies this
+    /// Handles an IPv6 packet addressed to the LNS. `duid` identifies this
     /// DHCPv6 server.
     pub(crate) fn handle_packet(
         &mut self,
         now: Duration,
-        ppp: &PppRow,
+        row: &SessionRow,
         duid: Duid,
         octets: &[u8],
     ) -> Ipv6Output {
@@ -88,13 +88,13 @@ impl Ipv6Services {
             Some(ReceivedPacket::Dhcp { from, message }) => {
                 let server = dhcp6::Server {
                     duid,
-                    delegated: to_ipv6_net(ppp.delegated_prefix.as_ref()),
-                    link: to_ipv6_net(ppp.link_prefix.as_ref()),
-                    dns: &dns_servers(ppp),
+                    delegated: to_ipv6_net(row.grant.delegated_prefix.as_ref()),
+                    link: to_ipv6_net(row.grant.link_prefix.as_ref()),
+                    dns: &dns_servers(row),
                 };
                 match dhcp6::build_reply(&server, message) {
                     Ok(reply) => Ipv6Output {
-                        frame: Some(frame(&packet::dhcp_to_client(link_local_address(ppp), from, &reply))),
+                        frame: Some(frame(&packet::dhcp_to_client(link_local_address(row), from, &reply))),
                         count: Some(Ipv6Counter::Dhcp6Answered),
                     },
                     Err(dhcp6::DiscardReason::Malformed) => Ipv6Output::count(Ipv6Counter::Dhcp6Malformed),
@@ -105,20 +105,20 @@ impl Ipv6Services {
     }
 
     /// Returns a Router Advertisement if one is due.
-    pub(crate) fn handle_timeout(&mut self, now: Duration, ppp: &PppRow) -> Ipv6Output {
+    pub(crate) fn handle_timeout(&mut self, now: Duration, row: &SessionRow) -> Ipv6Output {
         if !self.schedule.handle_timeout(now) {
             return Ipv6Output::default();
         }
-        let dns = dns_servers(ppp);
+        let dns = dns_servers(row);
         let advertisement = Advertisement {
-            prefix: to_ipv6_net(ppp.link_prefix.as_ref()),
-            mtu: link_mtu(ppp, self.carried),
-            other: !dns.is_empty() || ppp.delegated_prefix.is_some(),
+            prefix: to_ipv6_net(row.grant.link_prefix.as_ref()),
+            mtu: link_mtu(row, self.carried),
+            other: !dns.is_empty() || row.grant.delegated_prefix.is_some(),
             dns,
         };
         let to = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
         Ipv6Output {
-            frame: Some(frame(&packet::icmp(link_local_address(ppp), to, advertisement.encode()))),
+            frame: Some(frame(&packet::icmp(link_local_address(row), to, advertisement.encode()))),
             count: Some(Ipv6Counter::RouterAdvertisements),
         }
     }
@@ -136,25 +136,25 @@ impl Ipv6Output {
 }
 
 /// Returns our link-local address, formed from the interface identifier that IPV6CP negotiated.
-fn link_local_address(ppp: &PppRow) -> Ipv6Addr {
-    Ipv6Addr::from(0xfe80 << 112 | u128::from(interface_id(ppp)))
+fn link_local_address(row: &SessionRow) -> Ipv6Addr {
+    Ipv6Addr::from(0xfe80 << 112 | u128::from(interface_id(row)))
 }
 
 /// Our interface identifier on the link.
-pub fn interface_id(ppp: &PppRow) -> u64 {
-    let id = ppp.ipv6cp().and_then(|row| row.local.as_slice().try_into().ok());
+pub fn interface_id(row: &SessionRow) -> u64 {
+    let id = row.ppp.as_ref().and_then(|ppp| ppp.ipv6cp.as_ref()?.local.as_slice().try_into().ok());
     u64::from_be_bytes(id.unwrap_or_default())
 }
 
 /// Returns the largest packet size that the link carries in both directions.
-fn link_mtu(ppp: &PppRow, carried: u16) -> u32 {
-    let upstream = ppp.local_mru.saturating_sub(crate::rows::mppe::overhead(ppp).into());
-    u32::from(rows::link_mtu(Some(ppp), carried)).min(upstream)
+fn link_mtu(row: &SessionRow, carried: u16) -> u32 {
+    let upstream = |ppp: &PppRow| ppp.local_mru.saturating_sub(crate::rows::mppe::overhead(ppp).into());
+    u32::from(rows::link_mtu(row, carried)).min(row.ppp.as_ref().map_or(0, upstream))
 }
 
-fn dns_servers(ppp: &PppRow) -> Vec<Ipv6Addr> {
+fn dns_servers(row: &SessionRow) -> Vec<Ipv6Addr> {
     let address = |octets: &Vec<u8>| <[u8; 16]>::try_from(octets.as_slice()).ok();
-    let all = ppp.dns6.iter().filter_map(address).map(Ipv6Addr::from);
+    let all = row.grant.dns6.iter().filter_map(address).map(Ipv6Addr::from);
     all.take(DNS_SERVERS_MAX).collect()
 }
 

@@ -3,7 +3,7 @@
 //! A session's row stores the policy's settings and the line speeds from the LAC. Each node computes the
 //! limits from them, so a new speed does not overwrite the policy, nor a new policy the speed.
 
-use holdfast_cluster::records::{LineRateRow, LineRatesRow, SessionRow};
+use holdfast_cluster::records::{Grant, LineRateRow, SessionRow};
 use holdfast_dataplane::rate::{AccessLine, Medium, RateLimit, RateLimits};
 use serde::{Deserialize, Serialize};
 
@@ -53,17 +53,9 @@ impl LineRatePolicy {
         self.percent > 0
     }
 
-    /// Reads a session's upstream and downstream settings from its row.
-    pub fn of(row: &SessionRow) -> [Self; 2] {
-        let rates = row.line_rates();
-        [rates.up, rates.down].map(|rate| rate.map_or_else(Self::default, Self::from_row))
-    }
-
-    /// Writes the upstream and downstream settings into the row.
-    pub fn store(row: &mut SessionRow, rates: [Self; 2]) {
-        let mut stored = LineRatesRow::default();
-        [stored.up, stored.down] = rates.map(|rate| rate.is_set().then(|| rate.to_row()));
-        row.set_line_rates(&stored);
+    /// The upstream and downstream settings of a grant.
+    pub fn of(grant: &Grant) -> [Self; 2] {
+        [grant.line_up, grant.line_down].map(|rate| rate.map_or_else(Self::default, Self::from_row))
     }
 
     /// Returns the allowed rate and the framing of the session's line, if a percentage is set and `speed` is
@@ -95,21 +87,20 @@ impl LineRatePolicy {
         }
     }
 
-    fn to_row(self) -> LineRateRow {
-        LineRateRow {
+    /// The stored form, or `None` unless [`Self::is_set`].
+    pub fn to_row(self) -> Option<LineRateRow> {
+        self.is_set().then(|| LineRateRow {
             percent: self.percent.into(),
             line_type: self.line_type as u32,
             overhead: self.overhead.map(u32::from),
-        }
+        })
     }
 }
 
 /// The rate limits of a PPP session.
 pub fn limits(row: &SessionRow) -> RateLimits {
-    let Some(service) = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) else {
-        return RateLimits::default();
-    };
-    let ([up, down], speeds) = (LineRatePolicy::of(row), access_line::speeds(row));
+    let service = &row.grant.service;
+    let ([up, down], speeds) = (LineRatePolicy::of(&row.grant), access_line::speeds(row));
     RateLimits {
         up: RateLimit::on_line(service.rate_up, service.burst_up, up.line(row, speeds.rx)),
         down: RateLimit::on_line(service.rate_down, service.burst_down, down.line(row, speeds.tx)),
@@ -160,11 +151,8 @@ mod tests {
             (LineType::Ethernet, None, &[0, 0, 2], (Medium::Ethernet, 50)),
         ] {
             let mut row = row(0, &[(144, reported)]);
-            LineRatePolicy::store(
-                &mut row,
-                [LineRatePolicy::default(), LineRatePolicy { percent: 90, line_type, overhead }],
-            );
-            let [up, down] = LineRatePolicy::of(&row);
+            row.grant.line_down = LineRatePolicy { percent: 90, line_type, overhead }.to_row();
+            let [up, down] = LineRatePolicy::of(&row.grant);
             let line = down.line(&row, 1_000).expect("a rate is set");
             assert_eq!((line.rate, (line.medium, line.overhead)), (900, expected));
             assert_eq!((up.line(&row, 1_000), down.line(&row, 0)), (None, None));

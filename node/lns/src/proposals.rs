@@ -133,11 +133,6 @@ impl<C, A> PendingProposals<C, A> {
         self.in_flight.iter().map(|in_flight| &in_flight.change)
     }
 
-    /// Returns the held actions of each unanswered change, in order.
-    pub(crate) fn pending(&self) -> impl Iterator<Item = &A> {
-        self.in_flight.iter().map(|in_flight| &in_flight.on_accept)
-    }
-
     /// How many changes the table has not answered.
     pub(crate) fn len(&self) -> usize {
         self.in_flight.len()

@@ -227,7 +227,7 @@ pub(crate) const REDUNDANT_LINK_TEXT: &str = "another line does the work";
 pub fn of_unopened_tunnel(detail: Option<&CloseReasonRow>) -> Reason {
     match detail {
         // Either side may have detected this: the tunnel secrets differ, or our host name is not allowed.
-        Some(detail) if detail.result_code == stop_result::NOT_AUTHORIZED.into() => {
+        Some(detail) if detail.result_code == u32::from(stop_result::NOT_AUTHORIZED) => {
             of(Why::SiteRefused, &detail.message)
         }
         Some(detail) if detail.by_peer => {

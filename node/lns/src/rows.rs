@@ -2,13 +2,10 @@
 
 pub mod ethernet;
 pub mod expiry;
-pub mod extension_changes;
 pub mod grant_row;
 pub mod ipsec;
-pub mod login_extensions;
 pub mod mppe;
 pub mod multi_line;
-pub mod netmask;
 pub mod quota;
 pub mod service_sources;
 pub mod session_kind;
@@ -22,10 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::Initiator;
-use holdfast_cluster::overloaded::Opened;
 use holdfast_cluster::records::{
-    CloseReason as CloseReasonRow, NcpRow, PppRow, QueuedMessage, SessionRow, SessionState, TunnelRow,
-    TunnelState,
+    CloseReason as CloseReasonRow, NcpRow, Opened, PppRow, QueuedMessage, SessionRow, SessionState,
+    TunnelRow, TunnelState,
 };
 use holdfast_ppp::{AuthMethod, Cause, Ncp, NcpConfig, OpenLink, OpenNcp};
 use holdfast_protocol::avp::{DisconnectCause, ResultCode};
@@ -34,7 +30,7 @@ use holdfast_protocol::{
     CallSnapshot, CallState, CloseReason, Connection, Peer, SessionId, Snapshot, State, TunnelId,
 };
 
-use super::session::{AuthorizedLogin, SEQUENCE_BLOCK};
+use super::session::SEQUENCE_BLOCK;
 use super::{Now, access_line, terminate_cause};
 use session_kind::L2tpCall;
 
@@ -59,7 +55,7 @@ pub fn snapshot(
             firmware: u16::try_from(row.firmware).ok(),
             framing: row.framing,
             bearer: Some(row.bearer),
-            receive_window: row.receive_window(),
+            receive_window: saturate_u16(row.peer_window),
         },
         state: connection_state(row),
         deadline: (row.deadline_ms > 0).then(|| left(row.deadline_ms)),
@@ -79,22 +75,10 @@ pub fn snapshot(
 /// is processed.
 pub fn prefetch<'a>(rows: impl Iterator<Item = &'a Arc<SessionRow>> + Clone) {
     for row in rows.clone() {
-        let ppp = row.ppp.as_ref().map(|ppp| {
-            (
-                ppp.network_protocols().size_hint(),
-                ppp.dns6.len(),
-                ppp.service.is_some(),
-                ppp.identity.is_some(),
-                ppp.opened(),
-            )
-        });
+        let grant = &row.grant;
         black_box((
-            Arc::strong_count(row),
-            row.session_id,
-            row.line_attributes().size_hint(),
-            row.next_lns.is_some(),
-            row.site.is_some(),
-            ppp,
+            (Arc::strong_count(row), row.session_id, row.line.len(), row.ppp.as_ref().map(|ppp| ppp.opened)),
+            (grant.dns6.len(), grant.service.mtu, grant.identity.termination_action, grant.idle_timeout_s),
         ));
     }
     for row in rows {
@@ -132,7 +116,7 @@ pub(crate) fn first_tunnel_row(connection: &Connection, now: Now) -> TunnelRow {
     let left = snapshot.deadline.map_or(0, |deadline| {
         u64::try_from(deadline.saturating_sub(now.monotonic).as_millis()).unwrap_or(u64::MAX)
     });
-    let mut row = TunnelRow {
+    TunnelRow {
         tunnel_id: u32::from(snapshot.local.get()),
         state: TunnelState::HalfOpen.into(),
         created_ms: now.table_ms,
@@ -151,12 +135,11 @@ pub(crate) fn first_tunnel_row(connection: &Connection, now: Now) -> TunnelRow {
             .into_iter()
             .map(|(ns, octets)| QueuedMessage { ns: u32::from(ns), octets })
             .collect(),
+        protocol_version: 0x0100,
+        peer_window: snapshot.peer.receive_window.into(),
+        v3: connection.control().map(|control| Box::new(v3::control_row(control))),
         ..TunnelRow::default()
-    };
-    row.set_protocol_version(0x0100);
-    row.set_receive_window(snapshot.peer.receive_window);
-    row.set_control(connection.control().map(v3::control_row));
-    row
+    }
 }
 
 /// The ID that the peer has assigned, in either version.
@@ -214,7 +197,7 @@ pub(crate) fn session_from_icrq(
     acct_session_id: String,
     now_ms: u64,
 ) -> SessionRow {
-    let mut row = SessionRow {
+    SessionRow {
         session_id: u32::from(session.get()),
         peer_session_id: u32::from(icrq.assigned_session_id.get()),
         state: SessionState::WaitConnect.into(),
@@ -227,10 +210,9 @@ pub(crate) fn session_from_icrq(
         physical_channel: icrq.physical_channel,
         acct_session_id,
         nas_port: u32::from(tunnel.get()) << 16 | u32::from(session.get()),
+        line: access_line::from_icrq(icrq),
         ..SessionRow::default()
-    };
-    row.set_line_attributes(access_line::from_icrq(icrq));
-    row
+    }
 }
 
 /// Adds the ICCN's values to the row. The LAC never resends an acknowledged ICCN, so everything is stored
@@ -248,14 +230,12 @@ pub(crate) fn add_iccn(row: &mut SessionRow, iccn: &Iccn) {
 }
 
 /// Builds the PPP part of the row when a link opens.
-pub fn ppp_row(
-    link: &OpenLink,
-    grant: Option<&AuthorizedLogin>,
-    before: Option<&PppRow>,
-    opened: (u64, u64),
-) -> PppRow {
-    let (table_ms, elapsed_ms) = opened;
-    let mut row = PppRow {
+pub fn ppp_row(link: &OpenLink, opened: Opened) -> PppRow {
+    let ncp = |ncp| {
+        let open = link.ncps.iter().find(|open| open.config.ncp() == ncp).map(ncp_row);
+        open.or_else(|| link.granted.iter().find(|config| config.ncp() == ncp).map(granted_row)).map(Box::new)
+    };
+    PppRow {
         local_magic: link.local_magic,
         peer_magic: link.peer_magic,
         local_mru: u32::from(link.local_mru),
@@ -264,31 +244,40 @@ pub fn ppp_row(
         peer_acfc: link.peer_acfc,
         auth_method: link.auth.map_or(0, auth_number),
         user: link.user.clone(),
+        ipcp: ncp(Ncp::Ipcp),
+        ipv6cp: ncp(Ncp::Ipv6cp),
+        opened: Some(opened),
         ..PppRow::default()
-    };
-    row.set_network_protocols(link.ncps.iter().map(ncp_row).chain(link.granted.iter().map(granted_row)));
-    row.set_opened(Opened { table_ms, elapsed_ms });
-    match (grant, before) {
-        (Some(grant), _) => grant_row::write(&mut row, grant),
-        (None, Some(before)) => grant_row::copy_previous(&mut row, before),
-        (None, None) => {}
     }
-    row
+}
+
+/// The PPP part of a switched session or an Ethernet pseudowire that comes up now.
+pub(crate) fn passing_frames(user: Vec<u8>, now: Now) -> PppRow {
+    let opened = Some(Opened { table_ms: now.table_ms, elapsed_ms: now.elapsed_ms });
+    PppRow { user, passes_frames: true, opened, ..PppRow::default() }
 }
 
 /// Returns the downstream MTU in bytes: the lowest of the peer's MRU, the session's own MTU and the
 /// configured MTU, allowing for MPPE.
-pub fn link_mtu(ppp: Option<&PppRow>, configured: u16) -> u16 {
-    let Some(ppp) = ppp else { return configured };
+pub fn link_mtu(row: &SessionRow, configured: u16) -> u16 {
+    let Some(ppp) = &row.ppp else { return configured };
     let lower = |mtu: u16, limit: u32| {
         if limit > 0 { mtu.min(saturate_u16(limit)) } else { mtu }
     };
     let link = lower(configured, ppp.peer_mru).saturating_sub(mppe::overhead(ppp));
-    lower(link, ppp.service.as_ref().map_or(0, |service| service.mtu))
+    lower(link, row.grant.service.mtu)
 }
 
 /// Reads the state from which an open PPP link is restored.
 pub fn open_link(ppp: &PppRow) -> OpenLink {
+    let ncps = [Ncp::Ipcp, Ncp::Ipv6cp]
+        .into_iter()
+        .filter_map(|ncp| ncp_of(ppp, ncp).and_then(|row| Some((ncp_config(ncp, row)?, row))));
+    let open = |(config, row): (NcpConfig, &NcpRow)| OpenNcp {
+        config,
+        request_id: row.request_id as u8,
+        request_hash: row.request_hash,
+    };
     OpenLink {
         local_magic: ppp.local_magic,
         peer_magic: ppp.peer_magic,
@@ -298,8 +287,8 @@ pub fn open_link(ppp: &PppRow) -> OpenLink {
         peer_acfc: ppp.peer_acfc,
         auth: auth_method(ppp.auth_method),
         user: ppp.user.clone(),
-        ncps: ppp.network_protocols().filter(|ncp| ncp.open).filter_map(open_ncp).collect(),
-        granted: ppp.network_protocols().filter(|ncp| !ncp.open).filter_map(ncp_config).collect(),
+        ncps: ncps.clone().filter(|(_, row)| row.open).map(open).collect(),
+        granted: ncps.filter(|(_, row)| !row.open).map(|(config, _)| config).collect(),
     }
 }
 
@@ -307,16 +296,14 @@ fn ncp_row(ncp: &OpenNcp) -> NcpRow {
     NcpRow {
         open: true,
         request_id: u32::from(ncp.request_id),
-        request_hash: ncp.request_hash.to_be_bytes().to_vec(),
+        request_hash: ncp.request_hash,
         ..granted_row(&ncp.config)
     }
 }
 
 fn granted_row(config: &NcpConfig) -> NcpRow {
-    let protocol = u32::from(config.ncp().protocol());
     match config {
         NcpConfig::Ipcp(config) => NcpRow {
-            protocol,
             local: config.local.octets().to_vec(),
             peer: config.peer.octets().to_vec(),
             dns: config
@@ -327,7 +314,6 @@ fn granted_row(config: &NcpConfig) -> NcpRow {
             ..NcpRow::default()
         },
         NcpConfig::Ipv6cp(config) => NcpRow {
-            protocol,
             local: config.local.to_vec(),
             peer: config.peer.to_vec(),
             fixed: config.fixed,
@@ -336,9 +322,15 @@ fn granted_row(config: &NcpConfig) -> NcpRow {
     }
 }
 
-fn ncp_config(row: &NcpRow) -> Option<NcpConfig> {
-    let protocol = u16::try_from(row.protocol).ok()?;
-    match Ncp::from_protocol(protocol)? {
+fn ncp_of(ppp: &PppRow, ncp: Ncp) -> Option<&NcpRow> {
+    match ncp {
+        Ncp::Ipcp => ppp.ipcp.as_deref(),
+        Ncp::Ipv6cp => ppp.ipv6cp.as_deref(),
+    }
+}
+
+fn ncp_config(ncp: Ncp, row: &NcpRow) -> Option<NcpConfig> {
+    match ncp {
         Ncp::Ipcp => {
             let dns = |index: usize| row.dns.get(index).and_then(|octets| ipv4(octets));
             Some(NcpConfig::Ipcp(holdfast_ppp::IpcpConfig {
@@ -357,36 +349,23 @@ fn ncp_config(row: &NcpRow) -> Option<NcpConfig> {
 
 /// Returns the IPv4 and IPv6 DNS servers that were assigned to the subscriber.
 pub fn dns_servers(row: &SessionRow) -> Vec<IpAddr> {
-    let ppp = row.ppp.iter();
-    let v4 = ppp.clone().flat_map(PppRow::network_protocols).flat_map(|ncp| &ncp.dns);
-    let v6 = ppp.flat_map(|ppp| &ppp.dns6);
+    let v4 = row.ppp.iter().flat_map(|ppp| &ppp.ipcp).flat_map(|ncp| &ncp.dns);
     let v4 = v4.filter_map(|octets| Some(ipv4(octets)?.into()));
-    let v6 = v6.filter_map(|octets| Some(<[u8; 16]>::try_from(octets.as_slice()).ok()?.into()));
+    let v6 =
+        row.grant.dns6.iter().filter_map(|octets| Some(<[u8; 16]>::try_from(octets.as_slice()).ok()?.into()));
     v4.chain(v6).collect()
 }
 
 /// Returns the link's local and peer IPv4 addresses, where IPCP has negotiated them.
 pub fn ipv4_addresses(row: &SessionRow) -> [Option<Ipv4Addr>; 2] {
-    let ipcp = u32::from(Ncp::Ipcp.protocol());
-    let ncps = row.ppp.iter().flat_map(PppRow::network_protocols);
-    let open = ncps.into_iter().find(|ncp| ncp.open && ncp.protocol == ipcp);
+    let open = row.ppp.as_ref().and_then(|ppp| ppp.ipcp.as_ref()).filter(|ncp| ncp.open);
     let address = |octets: &Vec<u8>| ipv4(octets).filter(|address| !address.is_unspecified());
     open.map_or([None; 2], |ncp| [address(&ncp.local), address(&ncp.peer)])
 }
 
 /// Returns whether the row marks this NCP as open.
 pub fn is_ncp_open(row: &SessionRow, ncp: Ncp) -> bool {
-    let protocol = u32::from(ncp.protocol());
-    let ncps = row.ppp.iter().flat_map(PppRow::network_protocols);
-    ncps.into_iter().any(|row| row.open && row.protocol == protocol)
-}
-
-fn open_ncp(row: &NcpRow) -> Option<OpenNcp> {
-    Some(OpenNcp {
-        config: ncp_config(row)?,
-        request_id: row.request_id as u8,
-        request_hash: row.request_hash.as_slice().try_into().map_or(0, u64::from_be_bytes),
-    })
+    row.ppp.as_ref().and_then(|ppp| ncp_of(ppp, ncp)).is_some_and(|row| row.open)
 }
 
 fn ipv4(octets: &[u8]) -> Option<Ipv4Addr> {

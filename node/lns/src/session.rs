@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::SessionKey;
-use holdfast_cluster::records::{PppRow, Quota, Reason, SessionRow};
+use holdfast_cluster::records::{Opened, PppRow, Reason, SessionRow};
 use holdfast_cluster::replica::CAUSE_KEYS_OUTDATED;
 use holdfast_ppp::frame::Frame;
 use holdfast_ppp::iana::protocol;
@@ -24,10 +24,8 @@ use super::entropy::SeededRng;
 use super::hold_down_transfer::ReusedPrefix;
 use super::ipv6::dhcp6::Duid;
 use super::ipv6::{self, Ipv6Services, PrefixDelegationClient};
-use super::line_percent_and_overhead::LineRatePolicy;
-use super::rows::extension_changes::{EntryChange, ExtensionChanges};
 use super::rows::mppe::{self, KeyDesyncDetector};
-use super::rows::terminating;
+use super::rows::{grant_row, terminating};
 use super::session_change::SessionSettingsChange;
 use super::session_timeouts::Timeouts;
 use super::token_bucket::TokenBucket;
@@ -126,7 +124,7 @@ pub struct Session {
     renewals: TokenBucket,
     desync: Option<Box<KeyDesyncDetector>>,
     /// Rows that are proposed but not yet accepted.
-    proposed: VecDeque<(ProposalOrigin, Arc<SessionRow>, EntryChange<Quota>)>,
+    proposed: VecDeque<(ProposalOrigin, Arc<SessionRow>)>,
     next_serial: u32,
     commands: VecDeque<Command>,
 }
@@ -273,8 +271,8 @@ impl Session {
             }
             Some(Frame { protocol: protocol::IPV6, information }) if self.ipv6.is_some() => {
                 self.link.note_received(now.monotonic);
-                self.with_ipv6(|services, ppp, duid| {
-                    services.handle_packet(now.monotonic, ppp, duid, information)
+                self.with_ipv6(|services, row, duid| {
+                    services.handle_packet(now.monotonic, row, duid, information)
                 });
             }
             _ => self.link.handle_input(now.monotonic, frame),
@@ -282,12 +280,12 @@ impl Session {
         self.drain_link_output(now);
     }
 
-    fn with_ipv6(&mut self, act: impl FnOnce(&mut Ipv6Services, &PppRow, Duid) -> ipv6::Ipv6Output) {
-        let (Some(services), Some(ppp)) = (&mut self.ipv6, &self.row.ppp) else {
+    fn with_ipv6(&mut self, act: impl FnOnce(&mut Ipv6Services, &SessionRow, Duid) -> ipv6::Ipv6Output) {
+        let Some(services) = &mut self.ipv6 else {
             return;
         };
         services.set_carried(self.max_packet);
-        let ipv6::Ipv6Output { frame, count } = act(services, ppp, self.duid);
+        let ipv6::Ipv6Output { frame, count } = act(services, &self.row, self.duid);
         self.commands.extend(frame.map(Command::SendFrame));
         self.commands.extend(count.map(Command::CountIpv6));
     }
@@ -322,7 +320,7 @@ impl Session {
         if serial != awaited {
             return;
         }
-        let Some((origin, row, _)) = self.proposed.pop_front() else {
+        let Some((origin, row)) = self.proposed.pop_front() else {
             return;
         };
         let was_open = self.row.is_open();
@@ -353,7 +351,7 @@ impl Session {
         if self.proposed.iter().any(|(origin, ..)| *origin == ProposalOrigin::Sequence) {
             return;
         }
-        let mut row = self.latest_row();
+        let mut row = self.latest().clone();
         row.sequence_reserved += SEQUENCE_BLOCK;
         self.propose_row(ProposalOrigin::Sequence, row);
         self.drain_link_output(now);
@@ -362,23 +360,15 @@ impl Session {
     /// Proposes a change to the settings of an open session without a quota. The requester reads the result from
     /// the session table.
     pub fn change(&mut self, now: Now, change: &SessionSettingsChange) {
-        if let Some(row) = change.applied(self.latest_row()) {
-            self.propose_change(row, ExtensionChanges::of_change(change, EntryChange::Keep));
+        if let Some(row) = change.applied(self.latest().clone()) {
+            self.propose_change(row);
         }
         self.drain_link_output(now);
     }
 
-    /// Proposes new settings, which the caller has derived from [`Self::latest_row`] and [`Self::latest_quota`].
-    pub fn propose_change(&mut self, row: SessionRow, extensions: ExtensionChanges) {
-        self.propose_row_with(ProposalOrigin::Change, row, None, Vec::new(), extensions);
-    }
-
-    /// Returns the quota that the next change builds on: the newest proposed one, or else the `stored` one.
-    pub fn latest_quota(&self, stored: Option<Quota>) -> Option<Quota> {
-        self.proposed.iter().fold(stored, |quota, (.., change)| match change {
-            EntryChange::Keep => quota,
-            EntryChange::Replace(new) => new.as_deref().cloned(),
-        })
+    /// Proposes new settings, which the caller has derived from [`Self::latest`].
+    pub fn propose_change(&mut self, row: SessionRow) {
+        self.propose_row(ProposalOrigin::Change, row);
     }
 
     /// Returns the user name that the CPE sent to this instance, authenticated or not.
@@ -393,7 +383,7 @@ impl Session {
             self.link.close(now.monotonic, cause);
         }
         self.link.handle_timeout(now.monotonic);
-        self.with_ipv6(|services, ppp, _| services.handle_timeout(now.monotonic, ppp));
+        self.with_ipv6(|services, row, _| services.handle_timeout(now.monotonic, row));
         self.delegation_timeout(now);
         self.drain_link_output(now);
     }
@@ -447,22 +437,20 @@ impl Session {
     }
 
     fn commit(&mut self, now: Now, serial: u32, transition: Transition) {
-        let mut row = self.latest_row();
-        let (mut replaces, mut inherits, mut extensions) = (None, Vec::new(), ExtensionChanges::default());
+        let mut row = self.latest().clone();
+        let (mut replaces, mut inherits) = (None, Vec::new());
         match transition {
             Transition::Open(link) => {
                 if row.ppp.as_ref().is_some_and(|ppp| !ppp.is_open()) {
                     self.commands.push_back(Command::Renegotiated);
                 }
-                let opened = row.ppp.as_ref().and_then(|ppp| ppp.opened());
-                let opened = opened.map_or((now.table_ms, now.elapsed_ms), |at| (at.table_ms, at.elapsed_ms));
-                let mut ppp = rows::ppp_row(&link, self.grant.as_deref(), row.ppp.as_ref(), opened);
+                let opened = row.ppp.as_ref().and_then(|ppp| ppp.opened);
+                let opened = opened.unwrap_or(Opened { table_ms: now.table_ms, elapsed_ms: now.elapsed_ms });
+                let mut ppp = rows::ppp_row(&link, opened);
                 self.write_mppe(&mut ppp, row.ppp.as_ref());
-                let was_granted = row.ppp.replace(ppp).is_some();
+                row.ppp = Some(ppp);
                 if let Some(grant) = &mut self.grant {
-                    let service = &grant.profile.service;
-                    LineRatePolicy::store(&mut row, [service.line_up, service.line_down]);
-                    extensions = ExtensionChanges::of_login(&grant.profile, was_granted);
+                    row.grant = grant_row::of(grant);
                     replaces = grant.replaces;
                     // The networks reused from another user are named only when the first NCP opens. After
                     // that, they are already in this row.
@@ -471,11 +459,11 @@ impl Session {
             }
             Transition::Leave { ending } => terminating::mark_not_open(&mut row, ending),
         }
-        self.propose_row_with(ProposalOrigin::Link(serial), row, replaces, inherits, extensions);
+        self.propose_row_with(ProposalOrigin::Link(serial), row, replaces, inherits);
     }
 
     fn propose_row(&mut self, origin: ProposalOrigin, row: SessionRow) {
-        self.propose_row_with(origin, row, None, Vec::new(), ExtensionChanges::default());
+        self.propose_row_with(origin, row, None, Vec::new());
     }
 
     fn propose_row_with(
@@ -484,28 +472,21 @@ impl Session {
         row: SessionRow,
         replaces: Option<SessionKey>,
         inherits: Vec<ReusedPrefix>,
-        extensions: ExtensionChanges,
     ) {
         let serial = self.next_serial;
         self.next_serial = self.next_serial.wrapping_add(1);
-        self.proposed.push_back((origin, Arc::new(row.clone()), extensions.quota.clone()));
+        self.proposed.push_back((origin, Arc::new(row.clone())));
         self.commands.push_back(Command::Request(SessionRequest::Put {
             serial,
             row: Box::new(row),
             replaces,
             inherits,
-            extensions,
         }));
     }
 
-    /// Returns the PPP state of [`Self::latest_row`], without a copy.
-    pub fn latest_ppp(&self) -> Option<&PppRow> {
-        self.proposed.back().map_or(&self.row, |(_, row, _)| row).ppp.as_ref()
-    }
-
     /// Returns the row that the next change builds on: the newest proposed row, or else the accepted one.
-    pub fn latest_row(&self) -> SessionRow {
-        SessionRow::clone(self.proposed.back().map_or(&self.row, |(_, row, _)| row))
+    pub fn latest(&self) -> &SessionRow {
+        self.proposed.back().map_or(&self.row, |(_, row)| row)
     }
 }
 

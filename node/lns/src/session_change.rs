@@ -1,20 +1,22 @@
 //! Changes to an open session (rate limits, filters, timeouts) that apply without interrupting the
 //! subscriber.
 
-use holdfast_cluster::records::{PppRow, SessionRow};
+use holdfast_cluster::records::{Grant, SessionRow};
 use serde::{Deserialize, Serialize};
 
 use super::applied_coa_requests::{self, CoaRequestId, ReplayCheck};
 use super::line_percent_and_overhead::LineRatePolicy;
-use super::rows::grant_row;
 use super::rows::quota::QuotaLimits;
-use super::rows::service_sources::Source;
+use super::rows::service_sources::{self, Source};
 
 /// New values for an open session. Fields that are `None` are left unchanged. The change is written as one
 /// row, so it is atomic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SessionSettingsChange {
+    /// The values that one attribute sets on its own.
+    #[serde(flatten)]
+    pub grant: Grant,
     /// The name of a configured policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
@@ -49,21 +51,9 @@ pub struct SessionSettingsChange {
     /// Where the new rates and filters come from.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<Source>,
-    /// Session timeout in seconds since the session opened, or 0 for none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub session_timeout_s: Option<u32>,
-    /// The expiry date in seconds since 1970. It is stored beside the row, so [`Self::is_in`] does not see it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub expires_unix_s: Option<u64>,
-    /// New limits for the data volume. They are stored beside the row; see [`crate::rows::quota::apply`].
+    /// New limits for the data volume. [`Self::applied`] leaves them to [`crate::rows::quota::apply`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota: Option<QuotaLimits>,
-    /// Idle timeout in seconds without user data, or 0 for none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub idle_timeout_s: Option<u32>,
-    /// Seconds between interim accounting records, or 0 for the configured interval.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub interim_interval_s: Option<u32>,
     /// The complete list of RADIUS Class attributes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub classes: Option<Vec<Vec<u8>>>,
@@ -89,11 +79,9 @@ impl SessionSettingsChange {
         if let Some(request) = self.request {
             return applied_coa_requests::check_replay(row, request) == ReplayCheck::Followed;
         }
-        row.ppp.as_ref().is_some_and(|ppp| {
-            let mut changed = ppp.clone();
-            self.apply_to_ppp_row(&mut changed);
-            changed == *ppp && self.line_rates(row) == LineRatePolicy::of(row)
-        })
+        let mut changed = row.grant.clone();
+        self.apply_to(&mut changed);
+        row.ppp.is_some() && changed == row.grant
     }
 
     /// Returns whether the request is too old for the replay check. It may have been applied and then
@@ -106,8 +94,9 @@ impl SessionSettingsChange {
     /// Returns `row` with the change applied, or `None` if the session is not open or the request is not new.
     pub fn applied(&self, mut row: SessionRow) -> Option<SessionRow> {
         if let Some(expected) = &self.only_if {
-            let service = grant_row::service(row.ppp.as_ref()?.service.as_ref());
-            (*expected == (service.policy, [service.rate_up, service.rate_down])).then_some(())?;
+            let service = &row.grant.service;
+            (expected.0 == service.policy && expected.1 == [service.rate_up, service.rate_down])
+                .then_some(())?;
         }
         if let Some(request) = self.request {
             if applied_coa_requests::check_replay(&row, request) != ReplayCheck::New {
@@ -115,24 +104,19 @@ impl SessionSettingsChange {
             }
             applied_coa_requests::record_applied(&mut row, request);
         }
-        self.apply_to_ppp_row(row.ppp.as_mut().filter(|ppp| ppp.is_open())?);
-        let line_rates = self.line_rates(&row);
-        LineRatePolicy::store(&mut row, line_rates);
-        Some(row)
+        self.apply_to(&mut row.grant);
+        service_sources::update(&mut row.grant, &self.sources);
+        Some(row).filter(SessionRow::is_open)
     }
 
-    fn line_rates(&self, row: &SessionRow) -> [LineRatePolicy; 2] {
-        let [up, down] = LineRatePolicy::of(row);
-        [self.line_up.unwrap_or(up), self.line_down.unwrap_or(down)]
-    }
-
-    fn apply_to_ppp_row(&self, ppp: &mut PppRow) {
+    fn apply_to(&self, grant: &mut Grant) {
         fn set<T: Clone>(into: &mut T, value: Option<&T>) {
             if let Some(value) = value {
                 into.clone_from(value);
             }
         }
-        let mut service = grant_row::service(ppp.service.as_ref());
+        grant.change(&self.grant);
+        let service = &mut grant.service;
         set(&mut service.policy, self.policy.as_ref());
         set(&mut service.rate_up, self.rate_up.as_ref());
         set(&mut service.rate_down, self.rate_down.as_ref());
@@ -140,13 +124,11 @@ impl SessionSettingsChange {
         set(&mut service.burst_down, self.burst_down.as_ref());
         set(&mut service.filters, self.filters.as_ref());
         set(&mut service.rules, self.rules.as_ref());
-        ppp.service = grant_row::service_row(&service);
-        set(&mut ppp.session_timeout, self.session_timeout_s.as_ref());
-        set(&mut ppp.idle_timeout, self.idle_timeout_s.as_ref());
-        set(&mut ppp.interim_interval, self.interim_interval_s.as_ref());
+        set(&mut grant.line_up, self.line_up.map(LineRatePolicy::to_row).as_ref());
+        set(&mut grant.line_down, self.line_down.map(LineRatePolicy::to_row).as_ref());
         if let Some(classes) = &self.classes {
-            let key = ppp.classes.first().filter(|class| is_session_key(class));
-            ppp.classes = key
+            let key = grant.classes.first().filter(|class| is_session_key(class));
+            grant.classes = key
                 .into_iter()
                 .chain(classes.iter().filter(|class| !is_session_key(class)))
                 .cloned()
@@ -164,25 +146,37 @@ fn is_session_key(class: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::records::{NcpRow, Service};
+    use holdfast_cluster::records::{PppRow, Service};
 
     use super::*;
 
-    fn open(ppp: PppRow) -> SessionRow {
-        let ncp = NcpRow { open: true, ..NcpRow::default() };
-        let ppp = PppRow { ncps: vec![ncp], ..ppp };
-        SessionRow { ppp: Some(ppp), ..SessionRow::default() }
+    fn open(grant: Grant) -> SessionRow {
+        SessionRow {
+            ppp: Some(PppRow { passes_frames: true, ..PppRow::default() }),
+            grant,
+            ..SessionRow::default()
+        }
+    }
+
+    /// Release 0.4.0 sends this, and rejects a key that it does not know.
+    #[test]
+    fn json_between_members_has_the_values_of_the_grant_at_its_top_level() {
+        let text = r#"{"session_timeout_s":0,"idle_timeout_s":2,"interim_interval_s":60,"expires_unix_s":4,"rate_up":5}"#;
+        let change: SessionSettingsChange = serde_json::from_str(text).expect("it is valid");
+        assert_eq!((change.grant.session_timeout_s, change.grant.expires_unix_s), (Some(0), Some(4)));
+        assert_eq!(serde_json::to_string(&change).expect("it serializes"), text);
+        assert!(serde_json::from_str::<SessionSettingsChange>(r#"{"of_a_later_release":1}"#).is_err());
     }
 
     #[test]
     fn line_rate_percentage_survives_a_rate_change_until_explicitly_reset() {
         let half = LineRatePolicy { percent: 50, ..LineRatePolicy::default() };
         let line_up = |rate| SessionSettingsChange { line_up: Some(rate), ..rate_up(5) };
-        let plain = rate_up(5).applied(open(PppRow::default())).expect("the session is open");
+        let plain = rate_up(5).applied(open(Grant::default())).expect("the session is open");
         assert!(!line_up(half).is_in(&plain));
         let limited = line_up(half).applied(plain.clone()).expect("the session is open");
         assert_eq!(
-            LineRatePolicy::of(&rate_up(6).applied(limited.clone()).expect("the session is open"))[0],
+            LineRatePolicy::of(&rate_up(6).applied(limited.clone()).expect("the session is open").grant)[0],
             half
         );
 
@@ -203,9 +197,9 @@ mod tests {
         for (classes, expected) in [(vec![key.clone(), vec![1]], vec![key, vec![2]]), (vec![], vec![vec![2]])]
         {
             let row =
-                change.applied(open(PppRow { classes, ..PppRow::default() })).expect("the session is open");
+                change.applied(open(Grant { classes, ..Grant::default() })).expect("the session is open");
             assert!(change.is_in(&row));
-            assert_eq!(row.ppp.expect("the session is open").classes, expected);
+            assert_eq!(row.grant.classes, expected);
         }
     }
 
@@ -213,35 +207,34 @@ mod tests {
     fn unset_fields_are_left_unchanged() {
         let service =
             Service { rate_up: 5, rate_down: 6, filters: vec!["a".to_owned()], ..Service::default() };
-        let row = open(PppRow {
-            service: Some(service),
-            session_timeout: 7,
-            idle_timeout: 8,
+        let row = open(Grant {
+            service,
+            session_timeout_s: Some(7),
+            idle_timeout_s: Some(8),
             classes: vec![vec![1]],
-            ..PppRow::default()
+            ..Grant::default()
         });
         assert_eq!(SessionSettingsChange::default().applied(row.clone()), Some(row.clone()));
         let change = SessionSettingsChange {
             rate_down: Some(60),
             filters: Some(Vec::new()),
-            idle_timeout_s: Some(0),
+            grant: Grant { idle_timeout_s: Some(0), ..Grant::default() },
             classes: Some(vec![vec![2], vec![3]]),
             ..SessionSettingsChange::default()
         };
         assert!(!change.is_in(&row));
         let row = change.applied(row).expect("the session is open");
         assert!(change.is_in(&row));
-        let ppp = row.ppp.expect("the session is open");
-        let service = ppp.service.expect("the rate limits remain");
+        let (grant, service) = (&row.grant, &row.grant.service);
         assert_eq!((service.rate_up, service.rate_down), (5, 60));
         assert!(service.filters.is_empty());
-        assert_eq!((ppp.session_timeout, ppp.idle_timeout), (7, 0));
-        assert_eq!(ppp.classes, [[2], [3]]);
+        assert_eq!((grant.session_timeout_s, grant.idle_timeout_s), (Some(7), None));
+        assert_eq!(grant.classes, [[2], [3]]);
     }
 
     #[test]
     fn removing_the_last_limit_clears_the_stored_service_settings() {
-        let before = open(PppRow::default());
+        let before = open(Grant::default());
         let row = rate_up(9).applied(before.clone()).expect("the session is open");
         assert_ne!(row, before);
         assert_eq!(rate_up(0).applied(row), Some(before));
@@ -260,13 +253,12 @@ mod tests {
             ..rate_up(rate)
         };
         let (first, second) = (request(1, 5), request(2, 6));
-        let row = first.applied(open(PppRow::default())).expect("new");
+        let row = first.applied(open(Grant::default())).expect("new");
         assert!(first.is_in(&row) && !second.is_in(&row));
         let row = second.applied(row).expect("a new request in the same second");
         assert_eq!(first.applied(row.clone()), None);
         assert!(first.is_in(&row) && second.is_in(&row));
-        let service = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());
-        assert_eq!(service.map(|service| service.rate_up), Some(6));
+        assert_eq!(row.grant.service.rate_up, 6);
         let row = (3..20).fold(row, |row, signature| {
             let mut later = request(signature, signature);
             later.request.as_mut().expect("set").made_at += signature as u32;

@@ -41,11 +41,12 @@ impl Timeouts {
             return;
         };
         let seconds = |seconds: u32| (seconds > 0).then(|| Duration::from_secs(seconds.into()));
-        self.ends_at = seconds(ppp.session_timeout).map(|limit| {
-            let lasted = Duration::from_millis(now.table_ms.saturating_sub(ppp.opened_table_ms()));
+        self.ends_at = seconds(row.grant.session_timeout_s()).map(|limit| {
+            let lasted =
+                Duration::from_millis(now.table_ms.saturating_sub(ppp.opened.unwrap_or_default().table_ms));
             now.monotonic + limit.saturating_sub(lasted)
         });
-        self.idle = seconds(ppp.idle_timeout).map(|limit| {
+        self.idle = seconds(row.grant.idle_timeout_s()).map(|limit| {
             let since = self.idle.as_ref().map_or(now.monotonic, |idle| idle.since);
             IdleTimer {
                 limit,
@@ -105,7 +106,7 @@ fn next_poll_time(now: Duration, since: Duration, limit: Duration) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::records::{NcpRow, PppRow};
+    use holdfast_cluster::records::{Grant, Opened, PppRow};
 
     use super::*;
 
@@ -119,14 +120,14 @@ mod tests {
     }
 
     fn row(session_timeout: u32, idle_timeout: u32, open: bool) -> SessionRow {
-        let ppp = PppRow {
-            ncps: vec![NcpRow { open, ..NcpRow::default() }],
-            opened_ms: 10_000,
-            session_timeout,
-            idle_timeout,
-            ..PppRow::default()
+        let opened = Some(Opened { table_ms: 10_000, elapsed_ms: 0 });
+        let ppp = Some(PppRow { passes_frames: open, opened, ..PppRow::default() });
+        let grant = Grant {
+            session_timeout_s: Some(session_timeout),
+            idle_timeout_s: Some(idle_timeout),
+            ..Grant::default()
         };
-        SessionRow { ppp: Some(ppp), ..SessionRow::default() }
+        SessionRow { ppp, grant, ..SessionRow::default() }
     }
 
     #[test]

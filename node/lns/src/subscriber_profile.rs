@@ -1,12 +1,13 @@
 //! The settings that a local user entry or a RADIUS server authorizes for a subscriber.
 //!
 //! A profile is only a request: addresses and prefixes are allocated afterwards, and the session table can
-//! refuse them. The result is stored in the session's row ([`holdfast_cluster::records::PppRow`]), which CoA,
+//! refuse them. The result is the [`Grant`] in the session's row, which CoA,
 //! accounting and the next owner use.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use holdfast_cluster::records::{Quota, Unverified};
+use holdfast_cluster::records::Grant;
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_ppp::mppe::{Keys, Mode};
 use holdfast_protocol::Secret;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
@@ -18,8 +19,11 @@ use crate::dialling::endpoint::LnsAddressOrHostname;
 pub struct SubscriberProfile {
     /// The user name that session limits and address ownership are keyed by.
     pub user: String,
-    /// Set if the login has failed, so that `user` is only a claim.
-    pub unverified: Option<Box<Unverified>>,
+    /// What is stored with the session. The addresses, routes, VRF and line are added once they are decided.
+    pub grant: Grant,
+    /// The name of a separate downstream policy. It is empty if the grant's policy covers both directions, and once
+    /// the rates are resolved.
+    pub policy_down: String,
     /// The source of the IPv4 address, or `None` for no IPv4.
     pub ipv4: Option<AddressAssignment>,
     /// The prefix announced on the link, if any.
@@ -42,24 +46,8 @@ pub struct SubscriberProfile {
     pub dns: Vec<Ipv4Addr>,
     /// DNS servers offered by Router Advertisements and DHCPv6. If empty, the configured servers are used.
     pub dns6: Vec<Ipv6Addr>,
-    /// Rate limits, filters and MTU.
-    pub service: ServiceSettings,
-    /// Further values to store with the session.
-    pub extensions: crate::rows::login_extensions::LoginExtensions,
-    /// Session timeout in seconds, or 0 for none.
-    pub session_timeout_s: u32,
-    /// When the session ends at the latest, in seconds since 1970.
-    pub expires_unix_s: Option<u64>,
-    /// The data volume that the session may use.
-    pub quota: Option<Box<Quota>>,
-    /// Idle timeout in seconds without user data, or 0 for none.
-    pub idle_timeout_s: u32,
-    /// Seconds between interim accounting records, or 0 for the configured interval.
-    pub interim_interval_s: u32,
     /// Maximum concurrent sessions of the user, or `None` for no limit.
     pub max_sessions: Option<u32>,
-    /// Attributes to send back to RADIUS in later requests.
-    pub identity: RadiusIdentity,
     /// Shown to the subscriber in the PAP Ack or CHAP Success.
     pub message: Vec<u8>,
     /// The MS-CHAPv2 success message, for [`holdfast_ppp::Verdict::Accept`].
@@ -70,6 +58,13 @@ pub struct SubscriberProfile {
     pub mppe_keys: Option<Keys>,
     /// The LNSs to switch the session to, in order of preference. If empty, this node runs PPP itself.
     pub next: Vec<NextLns>,
+}
+
+impl SubscriberProfile {
+    /// The ID of the granted VRF.
+    pub fn vrf_id(&self) -> VrfId {
+        self.grant.vrf.as_deref().map_or(VrfId::DEFAULT, crate::rows::vrf::id)
+    }
 }
 
 /// An LNS that a RADIUS server has named as a target for tunnel switching.
@@ -130,50 +125,4 @@ pub struct Route {
     pub net: IpNet,
     /// If several sessions have the same route, the lowest metric wins.
     pub metric: u32,
-}
-
-/// A session's rate limits, filters and MTU.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ServiceSettings {
-    /// The name of a configured policy, or empty for none.
-    pub policy: String,
-    /// The name of a separate downstream policy. It is empty if `policy` covers both directions, and once the
-    /// rates are resolved.
-    pub policy_down: String,
-    /// Upstream rate limit in bit/s, or 0 for unlimited.
-    pub rate_up: u64,
-    /// Downstream rate limit in bit/s, or 0 for unlimited.
-    pub rate_down: u64,
-    /// Upstream burst size in bytes, or 0 to derive it from the rate.
-    pub burst_up: u32,
-    /// Downstream burst size in bytes, or 0 to derive it from the rate.
-    pub burst_down: u32,
-    /// Additional upstream limit, derived from the line speed.
-    pub line_up: crate::line_percent_and_overhead::LineRatePolicy,
-    /// Additional downstream limit, derived from the line speed.
-    pub line_down: crate::line_percent_and_overhead::LineRatePolicy,
-    /// Names of configured filters, in the order in which they apply.
-    pub filters: Vec<String>,
-    /// Per-subscriber rules in the syntax of [`holdfast_dataplane::filter`]. They apply after the named
-    /// filters.
-    pub rules: Vec<String>,
-    /// The largest IP packet sent to the subscriber, in bytes, or 0 for the link's MTU.
-    pub mtu: u16,
-}
-
-/// The RADIUS attributes that identify a subscriber in later requests.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RadiusIdentity {
-    /// The User-Name of the Access-Accept, if it differs from the login name.
-    pub accounted_user: Vec<u8>,
-    /// Chargeable-User-Identity (RFC 4372).
-    pub chargeable_user: Vec<u8>,
-    /// All Class attributes, as received.
-    pub classes: Vec<Vec<u8>>,
-    /// State (RFC 2865 §5.24).
-    pub state: Vec<u8>,
-    /// Termination-Action (RFC 2865 §5.29).
-    pub termination_action: u32,
-    /// The server group that accepted the login, or empty for a local user.
-    pub server_group: String,
 }

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::Generation;
-use holdfast_cluster::commands::{
-    ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionChange, SessionKey,
+use holdfast_cluster::commands::{ChangeTunnel, PutSession, RemoveSession, SessionChange, SessionKey};
+use holdfast_cluster::records::{
+    LineMarks, NasAttributes, Reason, SessionRow, TunnelNotes, TunnelState, Why,
 };
-use holdfast_cluster::records::{GapCopies, Reason, SessionRow, TunnelState, UnansweredCalls, Why};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::message::Cdn;
@@ -36,7 +36,6 @@ mod commands;
 mod commit;
 mod control_stall;
 mod ethernet_pseudowires;
-mod extensions;
 mod incoming_calls;
 mod l2tpv3;
 mod nas_attributes;
@@ -58,11 +57,10 @@ pub use commands::{Command, RefusedSessionChange, SessionRequest, TunnelCounter}
 pub use commit::has_pending_change;
 pub use control_stall::{SessionData, StallCheck};
 pub use ethernet_pseudowires::PseudowireLookup;
-pub use extensions::ExtensionLists;
 use l2tpv3::V3SessionStates;
 pub use l2tpv3::V3Settings;
 use outbound::OutboundTunnelState;
-pub use outbound::{OutboundCall, dialled_endpoint, first_row, store_dialled_endpoint, tie_breaker};
+pub use outbound::{OutboundCall, dialled_endpoint, first_row, tie_breaker};
 pub use outgoing_calls::CalledNumberFilter;
 pub use restore::RestoreParams;
 use session_and_accounting_ids::SESSION_ID_HOLD_DOWN_MS;
@@ -92,8 +90,6 @@ enum TunnelPurpose {
 struct OutputAwaitingCommit {
     progress: Progress,
     effects: Vec<Command>,
-    /// The changes to row extensions (optional stored fields) that belong to the same proposal.
-    extensions: Vec<ExtensionChange>,
 }
 
 /// The state machine of one L2TP tunnel.
@@ -103,8 +99,6 @@ pub struct Tunnel {
     generation: Generation,
     connection: Connection,
     gap: SequenceGapDetector,
-    /// The count that the row has or is about to have. `None` before [`Self::count_gap_copies_in_row`].
-    stored_gap_copies: Option<GapCopies>,
     /// Until when the peer's Nr may advance our Ns after a table recovery. See [`Self::catch_up`].
     catch_up_until: Option<Duration>,
     state: TunnelState,
@@ -120,18 +114,15 @@ pub struct Tunnel {
     /// build on a refused row.
     restarting: BTreeSet<SessionId>,
     changes: VecDeque<SessionChange>,
-    /// The extension lists that the table has accepted.
-    extensions: ExtensionLists,
-    /// Extension changes that are not proposed yet.
-    extension_changes: Vec<ExtensionChange>,
-    nas: nas_attributes::NasState,
+    /// The notes that the row has or is about to have, and whether they are yet to be proposed.
+    notes: TunnelNotes,
+    has_new_notes: bool,
+    configured_nas: Option<Arc<NasAttributes>>,
     held: Vec<Command>,
     /// Session start commands that are held until the OCCN is sent, keyed by its Ns.
     after_occn: BTreeMap<u16, Command>,
     admission: CallAdmission,
     unanswered: Option<Box<waiting_calls::WaitingCalls>>,
-    /// The entry as last proposed. `None` before [`Self::list_unanswered_calls_in_row`].
-    stored_unanswered: Option<UnansweredCalls>,
     /// Rows of calls that wait for their ICCN.
     waiting: BTreeMap<SessionId, Arc<SessionRow>>,
     /// Every session that the table has or is about to have.
@@ -165,6 +156,8 @@ pub struct Tunnel {
     stored_rows: Option<Box<dyn SessionRowReader>>,
     /// The line speeds that the LAC has updated since the sessions' state machines were started.
     speeds: BTreeMap<SessionId, Speeds>,
+    /// Likewise for the marks of lines.
+    line_marks: BTreeMap<SessionId, LineMarks>,
     /// The latest session of each `[[pseudowire]]`.
     circuit_names: BTreeMap<String, SessionId>,
     /// The sessions that belong to a `[[site]]`, with its name.
@@ -208,6 +201,17 @@ impl Tunnel {
     /// The state that the table has or is about to have.
     pub fn state(&self) -> TunnelState {
         self.state
+    }
+
+    /// The notes that the row has or is about to have.
+    pub fn notes(&self) -> &TunnelNotes {
+        &self.notes
+    }
+
+    /// Changes the notes with the next proposal, which is that of the current or next input.
+    fn change_notes(&mut self) -> &mut TunnelNotes {
+        self.has_new_notes = true;
+        &mut self.notes
     }
 
     /// Sets why new calls are refused, or `None` to accept them. Call it before each input.
@@ -256,8 +260,7 @@ impl Tunnel {
             SessionRequest::BegunAnew => {
                 self.restarting.remove(&session);
             }
-            SessionRequest::Put { serial, mut row, replaces, inherits, extensions } => {
-                self.change_session_extensions(session, &row, extensions);
+            SessionRequest::Put { serial, mut row, replaces, inherits } => {
                 self.complete_row(session, &mut row);
                 self.call_setups.put(session, &row);
                 let steps = inherits.into_iter().flat_map(|inherited| inherited.steps(&row));
@@ -474,6 +477,7 @@ impl Tunnel {
         self.cdn_backlog.clear();
         self.site_calls.clear();
         self.speeds.clear();
+        self.line_marks.clear();
         self.circuit_names.clear();
         self.restarting.clear();
         self.ending.clear();
@@ -518,7 +522,7 @@ impl Tunnel {
         self.refusals.remove(&session);
         self.site_calls.remove(&session);
         self.speeds.remove(&session);
-        self.extensions.remove(&Some(session));
+        self.line_marks.remove(&session);
         self.forget_circuit(session);
         if self.sessions.remove(&session) {
             self.held_down.insert(session, now.table_ms + SESSION_ID_HOLD_DOWN_MS);

@@ -152,7 +152,7 @@ impl RemoteCommandQueue {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::records::{NcpRow, PppRow};
+    use holdfast_cluster::records::{Grant, PppRow};
     use holdfast_ppp::Cause;
 
     use super::*;
@@ -163,14 +163,15 @@ mod tests {
     }
 
     fn open_row(session_timeout: u32) -> SessionRow {
-        let ncp = NcpRow { open: true, ..NcpRow::default() };
-        let ppp = PppRow { ncps: vec![ncp], session_timeout, ..PppRow::default() };
-        SessionRow { acct_session_id: "0001-0002".to_owned(), ppp: Some(ppp), ..SessionRow::default() }
+        let ppp = PppRow { passes_frames: true, ..PppRow::default() };
+        let grant =
+            Grant { session_timeout_s: Some(session_timeout).filter(|it| *it > 0), ..Grant::default() };
+        SessionRow { acct_session_id: "0001-0002".to_owned(), ppp: Some(ppp), grant, ..SessionRow::default() }
     }
 
     fn change(session_timeout_s: u32) -> SessionSettingsChange {
         SessionSettingsChange {
-            session_timeout_s: Some(session_timeout_s),
+            grant: Grant { session_timeout_s: Some(session_timeout_s), ..Grant::default() },
             ..SessionSettingsChange::default()
         }
     }
@@ -208,7 +209,7 @@ mod tests {
         assert_eq!(act.outcome(Some(&open_row(60))), Some(RemoteCommandOutcome::Done));
         assert_eq!(act.outcome(None), Some(RemoteCommandOutcome::Gone));
         let mut closed = open_row(60);
-        closed.ppp.as_mut().expect("set").ncps.clear();
+        closed.close(None);
         assert_eq!(act.outcome(Some(&closed)), None, "PPP restarts, and the authorization may change");
     }
 

@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::records::Silence;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::probe::line_check::LineCheck;
@@ -154,7 +153,7 @@ impl Monitor {
     fn mark(&self, tunnel: TunnelId, sessions: Vec<SessionId>, change: LineChange) {
         let (silence, text) = match change {
             LineChange::FellSilent => (
-                Some(Silence::new(clock::unix().as_secs())),
+                Some(clock::unix().as_secs()),
                 "the line is silent, so the customer's other lines are preferred",
             ),
             LineChange::Recovered => (None, "the line is stable again"),

@@ -40,7 +40,7 @@ use std::time::Duration;
 use holdfast_aaa::accounting::sender::{Command, IgnoredRecordWarning};
 use holdfast_aaa::accounting::{RequestKey, server_group};
 use holdfast_cluster::commands::{self, Acknowledge};
-use holdfast_cluster::limits::outbox_max;
+use holdfast_cluster::limits::OUTBOX_MAX;
 use holdfast_cluster::records::AccountingKind;
 use holdfast_cluster::table::PendingRecord;
 use holdfast_config::values::duration;
@@ -257,7 +257,7 @@ impl AccountingDeliveryTask {
             throttled!(
                 error,
                 dropped = new,
-                bound = outbox_max(self.common.table.published().version()),
+                bound = OUTBOX_MAX,
                 "accounting records are lost: the queue is full because no server has acknowledged them; \
                  the subscriber lines with the most pending records lose their oldest records first"
             );

@@ -133,6 +133,7 @@ pub(super) fn run(args: &RadiusArgs) -> Result<(), CliError> {
             policies: &Policies::of(&config),
             settings: &config.aaa.attributes,
             time: WallTime { unix_s: clock::unix().as_secs(), zone: dates::local_offset },
+            ..AttributeContext::default()
         },
     };
     let packet = Packet::parse(&bytes).expect("the client has parsed it");

@@ -1,8 +1,10 @@
-//! Tests a session that the node cannot decode, because its stored record has a mandatory extension from a
-//! later release.
+//! Tests a session that the node cannot decode, because its stored record has an unknown mandatory extension
+//! of table version 17.
 
-use holdfast_cluster::commands::{ChangeTunnel, Command, ExtensionChange};
+use holdfast_cluster::commands::{ChangeTunnel, Command};
 use holdfast_cluster::log::DiskLog;
+use holdfast_cluster::migrate::v17::ExtensionEntry;
+use holdfast_cluster::migrate::v17::extension_change::Action;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use nix::sys::signal::Signal;
 
@@ -22,8 +24,8 @@ fn extend(cluster: &TestCluster) {
         revision: tunnel.row().revision + 1,
         ..ChangeTunnel::default()
     };
-    let entry = ExtensionChange::set_encoded(9_000, true, Vec::new()).of_session(session);
-    replica.propose(1, Command::from(change).with_extensions(vec![entry])).expect("room");
+    let set = Action::Set(ExtensionEntry { tag: 9_000, mandatory: true, value: Vec::new() });
+    replica.propose(1, Command::with_v17_extension(&change, session.get().into(), set)).expect("room");
     replica.advance().expect("the disk works");
 }
 

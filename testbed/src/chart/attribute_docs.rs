@@ -3,17 +3,15 @@
 use std::collections::BTreeSet;
 
 use holdfast_config::radius_attributes::table::{AttributeGroup, TABLE};
-use holdfast_config::radius_attributes::{Action, SessionAttribute};
+use holdfast_config::radius_attributes::{Action, SessionAttribute, StoredValue};
 
 pub(crate) const PAGE: &str = "docs/radius-attributes.md";
 
 fn section(action: Action) -> &'static str {
-    use SessionAttribute::{Class, Expiry, IdleTimeout, InterimInterval, SessionTimeout};
     match action {
-        Action::Session(Class | Expiry | IdleTimeout | InterimInterval | SessionTimeout) => {
-            "Timeouts and accounting"
-        }
-        Action::Session(_) => "Login",
+        Action::Session(SessionAttribute::Class)
+        | Action::Stored(StoredValue { is_changeable: true, .. }) => "Timeouts and accounting",
+        Action::Session(_) | Action::Stored(_) => "Login",
         Action::Quota(_) => "Quotas",
         Action::Mppe(_) => "MPPE",
         Action::Network(_) | Action::Vrf => "Addresses, routes and DNS",

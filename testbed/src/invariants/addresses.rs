@@ -9,13 +9,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use holdfast_cluster::records::{MultiLine, SessionRow, Silence};
+use holdfast_cluster::records::SessionRow;
 use holdfast_cluster::{Effect, Table};
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::is_ncp_open;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::table::forwarding::address;
 
 use super::Invariant;
 use crate::sim::configuration::{shared_address, user_number, vrf_of};
@@ -48,7 +47,7 @@ impl Invariant for AddressReuseInvariant {
             node,
             effect: Effect::SessionChanged { row, .. } | Effect::SessionRemoved { row, .. },
         } = event
-            && let Some(shared) = address(row).filter(|_| is_line(row))
+            && let Some(shared) = row.grant.ipv4_address().filter(|_| is_line(row))
         {
             self.unchecked.entry(*node).or_default().insert(shared);
         }
@@ -64,7 +63,7 @@ impl Invariant for AddressReuseInvariant {
         else {
             return Ok(());
         };
-        let (Some(address), Some(process)) = (address(row), world.process(*node)) else {
+        let (Some(address), Some(process)) = (row.grant.ipv4_address(), world.process(*node)) else {
             return Ok(());
         };
         let key = (*tunnel, *session);
@@ -104,7 +103,7 @@ impl AddressReuseInvariant {
         for process in world.machines().filter_map(|machine| machine.process()) {
             let theirs = process.replica().table().session(before.key.0, before.key.1);
             let has = theirs.is_some_and(|theirs| {
-                theirs.created_ms == before.created_ms && self::address(theirs) == Some(address)
+                theirs.created_ms == before.created_ms && theirs.grant.ipv4_address() == Some(address)
             });
             if has && process.route_preference().is_some() {
                 return Err(format!(
@@ -125,7 +124,7 @@ pub(super) fn vrf_of_row(world: &World, row: &SessionRow) -> VrfId {
 /// Whether the configuration lets this session's user share the address that the session has.
 fn is_line(row: &SessionRow) -> bool {
     let user = row.user().and_then(|name| str::from_utf8(name).ok()?.parse::<usize>().ok());
-    user.is_some_and(|user| user & 0xff == 0 && address(row) == Some(shared_address(user >> 8)))
+    user.is_some_and(|user| user & 0xff == 0 && row.grant.ipv4_address() == Some(shared_address(user >> 8)))
 }
 
 fn check_active_line(world: &World, node: u64, shared: Ipv4Addr) -> Result<(), String> {
@@ -134,11 +133,11 @@ fn check_active_line(world: &World, node: u64, shared: Ipv4Addr) -> Result<(), S
     };
     let mut ranks = Vec::new();
     for (tunnel, found) in process.replica().table().tunnels() {
-        for (session, row, list) in found.sessions_with_extensions() {
-            if address(row) == Some(shared) && is_ncp_open(row, Ncp::Ipcp) {
-                let metric = list.get::<MultiLine>().map(|line| line.metric);
-                let opened = Reverse(row.ppp.as_ref().map(|ppp| ppp.opened_table_ms()));
-                ranks.push((list.get::<Silence>().is_some(), metric, opened, (tunnel, session)));
+        for (session, row) in found.sessions() {
+            if row.grant.ipv4_address() == Some(shared) && is_ncp_open(row, Ncp::Ipcp) {
+                let metric = row.grant.multi_line.as_ref().map(|line| line.metric);
+                let opened = Reverse(row.ppp.as_ref().map(|ppp| ppp.opened.unwrap_or_default().table_ms));
+                ranks.push((row.marks.silent_since_unix_s.is_some(), metric, opened, (tunnel, session)));
             }
         }
     }
@@ -152,10 +151,14 @@ fn check_active_line(world: &World, node: u64, shared: Ipv4Addr) -> Result<(), S
 
 fn other_holder(world: &World, table: &Table, key: SessionIds, wanted: Ipv4Addr) -> Option<SessionIds> {
     // The address may have moved to another session within the same step.
-    let vrf = vrf_of_row(world, table.session(key.0, key.1).filter(|row| address(row) == Some(wanted))?);
+    let vrf = vrf_of_row(
+        world,
+        table.session(key.0, key.1).filter(|row| row.grant.ipv4_address() == Some(wanted))?,
+    );
     let sessions = table
         .tunnels()
         .flat_map(|(tunnel, found)| found.sessions().map(move |(session, row)| ((tunnel, session), row)));
-    let mut others = sessions.filter(|(other, row)| *other != key && address(row) == Some(wanted));
+    let mut others =
+        sessions.filter(|(other, row)| *other != key && row.grant.ipv4_address() == Some(wanted));
     others.find(|(_, row)| vrf_of_row(world, row) == vrf).map(|(other, _)| other)
 }

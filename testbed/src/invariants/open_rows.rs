@@ -52,7 +52,7 @@ impl Invariant for OpenSessionStoredInvariant {
 
 impl OpenSessionStoredInvariant {
     fn check_open_row(&mut self, key: SessionIds, row: &SessionRow) -> Result<(), String> {
-        let address = row.ppp.as_ref().and_then(|ppp| ppp.addresses.first()).and_then(|prefix| {
+        let address = row.grant.addresses.first().and_then(|prefix| {
             let octets: [u8; 4] = prefix.address.as_slice().try_into().ok()?;
             Some(Ipv4Addr::from(octets))
         });

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_cluster::Effect;
-use holdfast_cluster::records::Quota;
 use holdfast_telemetry::metrics::Counter;
 
 use crate::sim::configuration::{QUOTA_BYTES, has_quota};
@@ -45,9 +44,7 @@ impl QuotaUse {
                 if row.user().is_some_and(has_quota) =>
             {
                 self.calls.insert(row.acct_session_id.clone(), row.call_serial);
-                let list =
-                    world.furthest_table().and_then(|it| it.tunnel(*tunnel)?.session_extensions(*session));
-                if let Some(quota) = list.and_then(|list| list.get::<Quota>())
+                if let Some(quota) = &row.grant.quota
                     && let limit = quota.up.max(quota.down).max(quota.total)
                     && limit < QUOTA_BYTES.into()
                 {

@@ -48,7 +48,7 @@ impl RadiusAuthorizationInvariant {
         row: &SessionRow,
     ) -> Result<(), String> {
         let Some(ppp) = &row.ppp else { return Ok(()) };
-        let classes = &ppp.classes;
+        let classes = &row.grant.classes;
         let (tunnel, id, ..) = session;
         if !(world.has_radius() && is_radius_user(&ppp.user)) {
             return classes
@@ -58,7 +58,7 @@ impl RadiusAuthorizationInvariant {
         let [class] = &classes[..] else {
             return Err(format!("session {tunnel}/{id} is online with the classes {classes:?}"));
         };
-        let identity = ppp.identity.clone().unwrap_or_default();
+        let identity = row.grant.identity.clone();
         if identity.chargeable_user != *class || identity.server_group.is_empty() {
             return Err(format!(
                 "session {tunnel}/{id} has the class {class:?}, but {identity:?} from another Access-Accept"

@@ -34,7 +34,7 @@ impl Invariant for TrunkOwnershipInvariant {
             // A replaced session is no loss: two nodes can each create one for a pseudowire before either
             // sees the other's.
             ObservedEvent::Effect { effect: Effect::SessionRemoved { row, reason, .. }, .. }
-                if row.ethernet().is_some()
+                if row.is_ethernet()
                     && reason.as_ref().is_none_or(|reason| reason.why() != Why::Replaced) =>
             {
                 Err(format!("a pseudowire has lost its session: {reason:?}"))

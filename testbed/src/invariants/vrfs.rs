@@ -4,7 +4,6 @@
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::is_ncp_open;
 use holdfast_ppp::Ncp;
-use holdfast_runtime::table::forwarding::address;
 
 use super::Invariant;
 use super::addresses::vrf_of_row;
@@ -27,7 +26,7 @@ impl Invariant for VrfIsolationInvariant {
             let sessions =
                 tunnels.flat_map(|(tunnel, it)| it.sessions().map(move |(id, row)| ((tunnel, id), row)));
             for (ids, row) in sessions.filter(|(_, row)| is_ncp_open(row, Ncp::Ipcp)) {
-                let Some(address) = address(row) else { continue };
+                let Some(address) = row.grant.ipv4_address() else { continue };
                 let [in_default, in_vrf] =
                     [VrfId::DEFAULT, VRF].map(|vrf| process.route(vrf, address) == Some(ids));
                 let belongs = vrf_of_row(world, row) == VRF;

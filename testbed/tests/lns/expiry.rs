@@ -1,5 +1,6 @@
 //! A session ends at its expiry date by the wall clock, independently of its session timeout.
 
+use holdfast_cluster::records::Grant;
 use holdfast_lns::session_change::SessionSettingsChange;
 
 use crate::commit_before_reply::online;
@@ -12,13 +13,10 @@ fn expiring(timeout_s: u32) -> World {
     let mut world = online();
     world.run_for(seconds(100));
     let (tunnel, session) = world.sessions()[0];
-    let timeout =
-        SessionSettingsChange { session_timeout_s: Some(timeout_s), ..SessionSettingsChange::default() };
-    let date = SessionSettingsChange {
-        expires_unix_s: Some(world.lns.shared.wall_time().unix_s + 50),
-        ..SessionSettingsChange::default()
-    };
-    for change in [timeout, date] {
+    let timeout = Grant { session_timeout_s: Some(timeout_s), ..Grant::default() };
+    let date = Grant { expires_unix_s: Some(world.lns.shared.wall_time().unix_s + 50), ..Grant::default() };
+    for grant in [timeout, date] {
+        let change = SessionSettingsChange { grant, ..SessionSettingsChange::default() };
         world.at_session(tunnel, session, |core, now| core.change(now, &change));
     }
     world.run_for(seconds(1));

@@ -6,7 +6,6 @@ mod closing;
 mod commit_before_reply;
 mod crash;
 mod expiry;
-mod extensions;
 mod handover;
 mod load;
 mod outgoing;
@@ -14,6 +13,7 @@ mod quotas;
 mod setup;
 mod speeds;
 mod subscriber_isolation;
+mod undecodable;
 mod world;
 
 use std::time::Duration;

@@ -76,7 +76,7 @@ fn plan(rate_down: u64) -> SessionSettingsChange {
 fn service(world: &World) -> String {
     let (tunnel, session) = world.sessions()[0];
     let row = world.lns.shared.directory.session(tunnel, session).expect("online").row;
-    let it = row.ppp.clone().and_then(|ppp| ppp.service).unwrap_or_default();
+    let it = row.grant.service.clone();
     format!("{}/{} {}", it.rate_down, it.rate_up, it.filters.join(","))
 }
 
@@ -141,7 +141,7 @@ fn a_throttled_session_keeps_the_policy_that_selects_its_aggregate() {
     download(&mut world, 1000);
     let (directory, ids) = (&world.lns.shared.directory, world.sessions()[0]);
     let row = directory.session(ids.0, ids.1).expect("online").row;
-    let service = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()).expect("throttled");
+    let service = &row.grant.service;
     assert_eq!(service.policy, "");
     assert_eq!(directory.quotas().get(ids).expect("a quota").policy, "slow");
 }

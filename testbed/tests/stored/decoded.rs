@@ -5,10 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_cluster::log::DiskLog;
-use holdfast_cluster::records::{
-    Expiry, MultiLine, NasAttributes, PppRow, Prefix, Quota, RouteTags, ServiceSources, SessionRow, Silence,
-    TunnelRow, Vrf,
-};
+use holdfast_cluster::records::{PppRow, Prefix, SessionRow, TunnelRow};
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
 use holdfast_lns::admission::sccrq_duplicates;
 use holdfast_lns::line_percent_and_overhead::{self, LineRatePolicy};
@@ -34,35 +31,35 @@ pub(crate) fn open(directory: &Path) -> Replica {
 
 pub(crate) fn table(table: &Table) -> String {
     // The digest covers the encoding of all fields, including those that are not shown.
-    let mut text = format!("version {}, digest {:016x}\n", table.version(), table.digest());
+    format!("version {}, digest {:016x}\n{}", table.version(), table.digest(), rows(table))
+}
+
+pub(crate) fn rows(table: &Table) -> String {
+    let mut text = String::new();
     for (address, length) in table.shared_networks().iter() {
         text += &format!("shared network {address}/{length}\n");
     }
     for (id, found) in table.tunnels() {
         text += &format!("\ntunnel {id} {}\n", found.row().profile);
         tunnel(&mut text, found.row());
-        show!(text, "NAS": found.extensions().get::<NasAttributes>());
+        show!(text, "NAS": found.row().notes.nas);
         for (session_id, row) in found.sessions() {
             text += &format!(
                 "session {session_id} {:?}\n",
                 String::from_utf8_lossy(row.user().unwrap_or_default())
             );
             session(&mut text, row);
-            if let Some(list) = found.session_extensions(session_id) {
-                show!(text, "quota": list.get::<Quota>(), "expiry": list.get::<Expiry>(), "vrf": list.get::<Vrf>());
-                show!(text, "multi-line": list.get::<MultiLine>(), "silence": list.get::<Silence>());
-                show!(text, "route tags": list.get::<RouteTags>(), "NAS": list.get::<NasAttributes>());
-                show!(text, "sources": list.get::<ServiceSources>());
-            }
-            row.ppp.iter().for_each(|row| ppp(&mut text, row));
+            let grant = &row.grant;
+            show!(text, "quota": grant.quota, "expiry": grant.expires_unix_s, "vrf": grant.vrf);
+            show!(text, "multi-line": grant.multi_line, "silence": row.marks.silent_since_unix_s);
+            show!(text, "NAS": row.nas, "sources": grant.sources);
+            row.ppp.iter().for_each(|link| ppp(&mut text, link, row));
         }
     }
     text += "\naccounting\n";
     for record in table.outbox() {
         show!(text, "record": (record.kind, record.tunnel, &record.session.acct_session_id));
-        if let Some(list) = table.pending_extensions(record.sequence) {
-            show!(text, "NAS": list.get::<NasAttributes>(), "vrf": list.get::<Vrf>());
-        }
+        show!(text, "NAS": record.nas, "vrf": record.session.grant.vrf);
     }
     text
 }
@@ -92,22 +89,24 @@ fn session(text: &mut String, row: &SessionRow) {
         "sequenced": row.sequencing_required.then_some(row.sequence_reserved),
         "pseudowire": wire,
         "cookies": wire.as_ref().map(|wire| [&wire.send, &wire.receive].map(|format| hex::encode(format.cookie.as_bytes()))),
-        "ethernet": row.ethernet(),
-        "line rates": Vec::from_iter(LineRatePolicy::of(row).into_iter().filter(LineRatePolicy::is_set)),
+        "ethernet": row.ethernet,
+        "line rates": Vec::from_iter(LineRatePolicy::of(&row.grant).into_iter().filter(LineRatePolicy::is_set)),
         "limit up": limits.up,
         "limit down": limits.down,
         "dns": rows::dns_servers(row),
     );
 }
 
-fn ppp(text: &mut String, row: &PppRow) {
+fn ppp(text: &mut String, row: &PppRow, SessionRow { grant, .. }: &SessionRow) {
     let networks =
         |all: &[Prefix]| Vec::from_iter(all.iter().filter_map(|prefix| Some((prefix.ip()?, prefix.length))));
     show!(text,
         "link": rows::open_link(row),
-        "addresses": networks(&row.addresses),
-        "routes": networks(&row.routes),
-        "service": row.service,
+        "addresses": networks(&grant.addresses),
+        "routes": networks(&Vec::from_iter(grant.routes.iter().map(|route| route.network.clone()))),
+        "route tags": Some(Vec::from_iter(grant.routes.iter().map(|route| route.tag))).filter(|tags| tags.iter().any(|tag| *tag != 0)),
+        "wide netmask": grant.routes.iter().position(|route| route.is_wide_netmask),
+        "service": Some(&grant.service).filter(|service| **service != Default::default()),
         "mppe": mppe::checkpoint(row).map(|keys| [keys.send, keys.receive].map(|chain| hex::encode(chain.to_bytes()))),
         "online after 1000 s": row.lasted(1_000_000),
     );

@@ -2,17 +2,15 @@
 //! values. `testbed/stored/README.md` describes how they were recorded.
 
 mod decoded;
-mod extensions;
+mod recovery;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 
 use holdfast_cluster::Table;
-use holdfast_cluster::records::{SessionRow, TunnelRow};
-use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
-use holdfast_lns::rows::{ipsec, mppe, terminating};
-use holdfast_lns::{rows, tunnel};
+use holdfast_cluster::commands::{CommandBatch, Raise};
+use holdfast_cluster::table::Restore;
 
 /// The archives, and the data directories in each.
 const RECORDINGS: [(&str, &[&str]); 9] = [
@@ -71,62 +69,19 @@ fn snapshot_of_a_recovered_cluster_is_read() {
     }
 }
 
-/// For a rollback, the previous release must be able to read what this release writes.
 #[test]
-fn stored_records_are_valid_and_re_encode_identically() {
+fn stored_rows_are_valid_and_survive_the_finalization() {
     for (name, directories) in RECORDINGS {
-        for (_, tunnel) in read(name, directories[0]).tunnels() {
-            assert_eq!(tunnel.row().check_encoding(), Ok(()));
-            assert_eq!(rewritten_tunnel(tunnel.row()), **tunnel.row());
-            for (_, row) in tunnel.sessions() {
-                assert_eq!(row.check_encoding(), Ok(()));
-                let mut sorted = SessionRow::clone(row);
-                sorted.line.sort_by_key(|entry| entry.number);
-                assert_eq!(rewritten_session(&sorted), sorted);
-            }
+        let mut table = read(name, directories[0]);
+        for (_, tunnel) in table.tunnels() {
+            assert_eq!((tunnel.row().check_encoding(), &tunnel.row().original), (Ok(()), &None));
+            tunnel.sessions().for_each(|(_, row)| assert_eq!(row.check_encoding(), Ok(())));
         }
+        let before = decoded::rows(&table);
+        let batch = CommandBatch { commands: vec![Raise { version: 18 }.into()], ..CommandBatch::default() };
+        table.apply(table.applied() + 1, batch, &mut Vec::new());
+        let mut restore = Restore::default();
+        table.image().encode(|part| restore.part(part)).expect("the snapshot decodes");
+        assert_eq!(decoded::rows(&restore.finish().expect("the snapshot is complete")), before, "{name}");
     }
-}
-
-fn rewritten_tunnel(stored: &TunnelRow) -> TunnelRow {
-    let mut row = TunnelRow {
-        expected_response: Vec::new(),
-        protocol_version: stored.protocol_version & 0xffff,
-        sccrq_hash: Vec::new(),
-        ..stored.clone()
-    };
-    row.set_control(stored.control());
-    ipsec::store_mode(&mut row, ipsec::mode(stored));
-    if let Some(hash) = stored.request_hash() {
-        row.set_request_hash(hash);
-    }
-    if let Some(endpoint) = stored.dialled_endpoint().and(tunnel::dialled_endpoint(stored)) {
-        tunnel::store_dialled_endpoint(&mut row, &endpoint);
-    }
-    row
-}
-
-fn rewritten_session(stored: &SessionRow) -> SessionRow {
-    let mut row = SessionRow { line: Vec::new(), ..stored.clone() };
-    row.set_line_attributes(stored.line_attributes().cloned().collect());
-    stored.pseudowire().iter().for_each(|wire| row.set_pseudowire(wire));
-    stored.ethernet().iter().for_each(|circuit| row.set_ethernet(circuit));
-    LineRatePolicy::store(&mut row, LineRatePolicy::of(stored));
-    let Some((before, ppp)) = stored.ppp.as_ref().zip(row.ppp.as_mut()) else {
-        return row;
-    };
-    let opened = before.opened().expect("the session has been open");
-    if let Some(cause) = terminating::cause(stored) {
-        ppp.set_network_protocols(before.network_protocols().cloned());
-        terminating::mark_not_open(&mut row, Some(cause));
-    } else if stored.is_ethernet() {
-        ppp.open_as_ethernet(opened);
-    } else if stored.next_lns.is_some() {
-        ppp.open_as_switched(opened);
-    } else {
-        *ppp =
-            rows::ppp_row(&rows::open_link(before), None, Some(before), (opened.table_ms, opened.elapsed_ms));
-        mppe::checkpoint(before).iter().for_each(|keys| mppe::store(ppp, keys));
-    }
-    row
 }

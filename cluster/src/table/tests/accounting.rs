@@ -5,7 +5,7 @@ use std::assert_matches;
 use super::*;
 
 use crate::commands::{Acknowledge, Command, FinalTraffic, Finalize, Raise, Tick};
-use crate::limits::{TABLE_TIME_JUMP_MAX_MS, TRAFFIC_FINAL_FROM};
+use crate::limits::TABLE_TIME_JUMP_MAX_MS;
 use crate::records::{AccountingKind, Traffic};
 use crate::table::Refusal;
 use crate::testing::{TableFixture, address, connected, open};
@@ -83,14 +83,13 @@ fn finalize(sequence: u64, input_octets: u64) -> Finalize {
 /// Also checks that the counters keep all 64 bits.
 #[test]
 fn s_161_final_counters_are_stored_once_in_the_stop() {
-    let mut bench = TableFixture::with_tunnel(0x0301);
+    let mut bench = TableFixture::at_version(3, 0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     assert!(bench.remove(0x0301, 1).is_accepted());
     let early = bench.run(finalize(1, 7));
     assert_matches!(refusal(early), Refusal::Malformed(_), "older members do not know it");
 
-    let version = TRAFFIC_FINAL_FROM;
-    assert!(bench.run(Raise { version }).is_accepted());
+    assert!(bench.run(Raise { version: 4 }).is_accepted());
     for (sequence, octets) in [(0, 5), (1, 1 << 33), (1, 9), (7, 1)] {
         assert!(bench.run(finalize(sequence, octets)).is_accepted());
     }
@@ -107,10 +106,9 @@ fn s_161_final_counters_are_stored_once_in_the_stop() {
 
 #[test]
 fn records_have_the_local_address_from_table_version_4() {
-    let mut bench = TableFixture::with_tunnel(0x0301);
+    let mut bench = TableFixture::at_version(3, 0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
-    let version = TRAFFIC_FINAL_FROM;
-    assert!(bench.run(Raise { version }).is_accepted());
+    assert!(bench.run(Raise { version: 4 }).is_accepted());
     assert!(bench.remove(0x0301, 1).is_accepted());
     let ours = row(&bench, 0x0301).local;
     assert!(ours.is_some());

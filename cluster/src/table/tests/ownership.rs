@@ -68,9 +68,10 @@ fn change_by_a_former_owner_is_refused() {
         generation: Generation::new(first_generation(1)),
         current: Generation::new(first_generation(2)),
     };
-    assert_eq!(refusal(bench.run(late)), expected);
+    assert_matches!(refusal(bench.run(late.clone())), Refusal::NotOwner { .. });
+    assert_eq!(refusal(bench.run_from(2, late)), expected);
     let next = bench.next_change(0x0301);
-    assert!(bench.run(next).is_accepted(), "the new owner continues the revision");
+    assert!(bench.run_from(2, next).is_accepted(), "the new owner continues the revision");
 }
 
 #[test]
@@ -120,7 +121,8 @@ fn dead_nodes_groups_are_spread_over_live_nodes() {
         let group = bench.table.ownership(group);
         assert_eq!((group.epoch, group.incarnation), (Epoch::new(2), group.owner.get() * 10));
     }
-    assert_matches!(refusal(bench.run(late)), Refusal::Deposed { .. });
+    let owner = bench.table.ownership(Group::new(3)).owner.get();
+    assert_matches!(refusal(bench.run_from(owner, late)), Refusal::Deposed { .. });
 }
 
 #[test]
@@ -183,7 +185,7 @@ fn move_transfers_groups_and_is_idempotent() {
         "groups already on the node are unchanged"
     );
     let next = bench.next_change(0x0301);
-    assert!(bench.run(next).is_accepted(), "the tunnel goes on under its new owner");
+    assert!(bench.run_from(2, next).is_accepted(), "the tunnel goes on under its new owner");
     assert!(bench.run(move_command([], 3)).is_accepted());
 }
 

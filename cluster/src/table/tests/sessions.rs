@@ -5,7 +5,6 @@ use std::assert_matches;
 use super::*;
 
 use crate::commands::{ChangeTunnel, PutSession, RemoveSession, SessionKey};
-use crate::limits::REPLACE_ANY_FROM;
 use crate::records::{AccountingKind, Prefix, SessionRow, SessionState};
 use crate::table::{Effect, Refusal};
 use crate::testing::{TableFixture, address, connected, create, open};
@@ -131,7 +130,7 @@ fn s_153_redial_replaces_the_users_stale_session() {
 /// S-153 with `[ppp] address_conflict = "replace"`.
 #[test]
 fn s_153_another_users_session_is_replaced_on_request() {
-    for version in [REPLACE_ANY_FROM - 1, REPLACE_ANY_FROM] {
+    for version in [4 - 1, 4] {
         let mut bench = TableFixture::with_tunnel(0x0301);
         bench.table.version = version;
         assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
@@ -139,7 +138,7 @@ fn s_153_another_users_session_is_replaced_on_request() {
         let put = PutSession { row: Some(open(2, "bob", address(1))), replaces: Some(key) };
         let change = ChangeTunnel { sessions: vec![put.into()], ..bench.next_change(0x0301) };
         let result = bench.run(change);
-        let holder = if version < REPLACE_ANY_FROM { 1 } else { 2 };
+        let holder = if version < 4 { 1 } else { 2 };
         assert_eq!(result.is_accepted(), holder == 2);
         assert_eq!(bench.table.holder(address(1).into()), Some((tunnel(0x0301), session(holder))));
         if holder == 2 {
@@ -164,7 +163,7 @@ fn replacing_a_missing_session_is_accepted() {
 fn invalid_prefix_is_refused() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let mut wrong = open(1, "ann", address(1));
-    wrong.ppp.as_mut().expect("open").addresses = vec![Prefix { address: vec![1, 2], length: 16 }];
+    wrong.grant.addresses = vec![Prefix { address: vec![1, 2], length: 16 }];
     assert_matches!(refusal(bench.put(0x0301, wrong)), Refusal::Malformed(_));
 }
 
@@ -184,7 +183,7 @@ fn refusal_names_the_session_that_caused_it() {
         }
     };
     let mut large = connected(3);
-    large.calling_number = vec![0; 20_000];
+    large.calling_number = vec![0; 40_000];
     assert_eq!(change(vec![connected(2), large]), Some(session(3)));
     let taken = open(4, "bob", address(1));
     assert_eq!(change(vec![connected(2), taken, connected(5)]), Some(session(4)));

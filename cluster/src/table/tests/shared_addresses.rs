@@ -1,10 +1,9 @@
-//! Tests of addresses that the lines of one customer share.
+//! Tests of addresses that the lines of one customer share, in both encodings.
 
 use super::*;
 
-use crate::commands::{ChangeTunnel, Command, ExtensionChange, PutSession, Raise};
-use crate::extensions::Extension;
-use crate::limits::{LINES_PER_ADDRESS_MAX, MULTI_LINE_FROM};
+use crate::commands::{ChangeTunnel, PutSession};
+use crate::limits::LINES_PER_ADDRESS_MAX;
 use crate::records::{MultiLine, Prefix};
 use crate::testing::{address, open};
 
@@ -16,8 +15,7 @@ fn line(group: &str) -> MultiLine {
 
 /// A table in which session 5 has the address, as a line of "acme".
 fn fixture(version: u32) -> TableFixture {
-    let mut bench = TableFixture::with_tunnel(TUNNEL);
-    assert!(bench.run(Raise { version }).is_accepted());
+    let mut bench = TableFixture::at_version(version, TUNNEL);
     assert!(log_in(&mut bench, &[(5, Some(line("acme")))]));
     bench
 }
@@ -25,13 +23,13 @@ fn fixture(version: u32) -> TableFixture {
 /// Opens these sessions with the same address in one command, and returns whether the table has accepted it.
 fn log_in(bench: &mut TableFixture, sessions: &[(u16, Option<MultiLine>)]) -> bool {
     let put = |(id, line): &(u16, Option<MultiLine>)| {
-        let row = Some(open(*id, &format!("user{id}"), address(1)));
-        let setting = line.as_ref().map_or(ExtensionChange::clear(MultiLine::TAG), ExtensionChange::set);
-        (PutSession { row, replaces: None }.into(), setting.of_session(session(*id)))
+        let mut row = open(*id, &format!("user{id}"), address(1));
+        row.grant.multi_line = line.clone().map(Box::new);
+        PutSession { row: Some(row), replaces: None }.into()
     };
-    let (sessions, extensions) = sessions.iter().map(put).unzip();
-    let change = ChangeTunnel { sessions, ..bench.next_change(TUNNEL) };
-    bench.run(Command::from(change).with_extensions(extensions)).is_accepted()
+    bench
+        .run(ChangeTunnel { sessions: sessions.iter().map(put).collect(), ..bench.next_change(TUNNEL) })
+        .is_accepted()
 }
 
 fn holder(bench: &TableFixture) -> Option<u16> {
@@ -40,42 +38,46 @@ fn holder(bench: &TableFixture) -> Option<u16> {
 
 #[test]
 fn only_lines_of_the_same_customer_share_a_fixed_address() {
-    let mut bench = fixture(MULTI_LINE_FROM);
-    let named = MultiLine { is_named: true, ..line("acme") };
-    let from_a_pool = MultiLine { shared: Vec::new(), ..line("acme") };
-    for other in [None, Some(line("other")), Some(named), Some(from_a_pool)] {
-        assert!(!log_in(&mut bench, &[(1, other.clone())]), "{other:?}");
+    for mut bench in [14, 18].map(fixture) {
+        let named = MultiLine { is_named: true, ..line("acme") };
+        let from_a_pool = MultiLine { shared: Vec::new(), ..line("acme") };
+        for other in [None, Some(line("other")), Some(named), Some(from_a_pool)] {
+            assert!(!log_in(&mut bench, &[(1, other.clone())]), "{other:?}");
+        }
+        let accepted = (10..30).filter(|id| log_in(&mut bench, &[(*id, Some(line("acme")))]));
+        assert_eq!(1 + accepted.count(), LINES_PER_ADDRESS_MAX);
+        assert!(!log_in(&mut fixture(13), &[(1, Some(line("acme")))]));
     }
-    let accepted = (10..30).filter(|id| log_in(&mut bench, &[(*id, Some(line("acme")))]));
-    assert_eq!(1 + accepted.count(), LINES_PER_ADDRESS_MAX);
-    assert!(!log_in(&mut fixture(MULTI_LINE_FROM - 1), &[(1, Some(line("acme")))]));
 }
 
 #[test]
 fn hold_down_begins_when_the_last_line_leaves_also_after_a_snapshot() {
-    let mut bench = fixture(MULTI_LINE_FROM);
-    assert!(log_in(&mut bench, &[7, 3].map(|id| (id, Some(line("acme"))))));
-    bench.table = through_snapshot(&bench.table);
-    for id in [3, 5, 7] {
-        assert_eq!((holder(&bench), bench.table.released().count()), (Some(id), 0));
-        assert!(bench.remove(TUNNEL, id).is_accepted());
+    for mut bench in [14, 18].map(fixture) {
+        assert!(log_in(&mut bench, &[7, 3].map(|id| (id, Some(line("acme"))))));
+        bench.table = through_snapshot(&bench.table);
+        for id in [3, 5, 7] {
+            assert_eq!((holder(&bench), bench.table.released().count()), (Some(id), 0));
+            assert!(bench.remove(TUNNEL, id).is_accepted());
+        }
+        assert_eq!((holder(&bench), bench.table.released().count()), (None, 1));
     }
-    assert_eq!((holder(&bench), bench.table.released().count()), (None, 1));
 }
 
 #[test]
 fn refused_command_adds_no_holder() {
-    let mut bench = fixture(MULTI_LINE_FROM);
-    assert!(!log_in(&mut bench, &[(1, Some(line("acme"))), (2, None)]));
-    assert_eq!(holder(&bench), Some(5));
+    for mut bench in [14, 18].map(fixture) {
+        assert!(!log_in(&mut bench, &[(1, Some(line("acme"))), (2, None)]));
+        assert_eq!(holder(&bench), Some(5));
+    }
 }
 
 #[test]
 fn line_cannot_leave_its_customer_and_keep_a_shared_address() {
-    let mut bench = fixture(MULTI_LINE_FROM);
-    assert!(log_in(&mut bench, &[(1, Some(line("acme")))]));
-    assert!(!log_in(&mut bench, &[(1, None)]));
-    assert!(!log_in(&mut bench, &[(5, Some(line("other")))]));
-    assert!(bench.remove(TUNNEL, 1).is_accepted());
-    assert!(log_in(&mut bench, &[(5, None)]));
+    for mut bench in [14, 18].map(fixture) {
+        assert!(log_in(&mut bench, &[(1, Some(line("acme")))]));
+        assert!(!log_in(&mut bench, &[(1, None)]));
+        assert!(!log_in(&mut bench, &[(5, Some(line("other")))]));
+        assert!(bench.remove(TUNNEL, 1).is_accepted());
+        assert!(log_in(&mut bench, &[(5, None)]));
+    }
 }

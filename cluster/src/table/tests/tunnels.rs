@@ -6,7 +6,7 @@ use super::*;
 use crate::ids::NodeId;
 
 use crate::commands::{ChangeTunnel, Command, CreateTunnel, Raise, RemoveTunnel, TunnelUpdate};
-use crate::limits::{SWITCHING_FROM, UNACKNOWLEDGED_MAX};
+use crate::limits::UNACKNOWLEDGED_MAX;
 use crate::records::{AccountingKind, QueuedMessage, TunnelRow, TunnelState};
 use crate::table::{ApplyResult, Effect, Refusal, Restore, Table};
 use crate::testing::first_generation;
@@ -87,7 +87,7 @@ fn refused_command_does_not_affect_the_rest_of_its_batch() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let good: Command = bench.next_change(0x0301).into();
     let bad: Command = ChangeTunnel { tunnel_id: 0x0999, ..bench.next_change(0x0301) }.into();
-    let batch = crate::commands::CommandBatch { commands: vec![bad, good], ..Default::default() };
+    let batch = crate::commands::CommandBatch { origin: 1, commands: vec![bad, good], ..Default::default() };
     let results = bench.table.apply(100, batch, &mut bench.effects);
     assert_eq!(
         results,
@@ -164,19 +164,22 @@ fn closing_a_tunnel_removes_its_sessions() {
 /// A new outbound tunnel has no peer tunnel ID yet, and several may go to the same peer.
 #[test]
 fn outbound_tunnels_need_table_version_8() {
-    let mut bench = TableFixture::new();
+    let mut bench = TableFixture::empty_at(7);
     let dial = |id| {
-        let row = TunnelRow { peer_tunnel_id: 0, dialled: true, ..tunnel_row(id) };
+        let row = TunnelRow { peer_tunnel_id: 0, dialled: true, sccrq_hash: Vec::new(), ..tunnel_row(id) };
         CreateTunnel { row: Some(row), ..create(id) }
     };
-    assert_eq!(refusal(bench.run(dial(0x0301))), Refusal::Malformed("no peer"));
-    assert!(bench.run(Raise { version: SWITCHING_FROM }).is_accepted());
+    assert_matches!(refusal(bench.run(dial(0x0301))), Refusal::Malformed(_));
+    assert!(bench.run(Raise { version: 8 }).is_accepted());
     assert!(bench.run(dial(0x0301)).is_accepted() && bench.run(dial(0x0302)).is_accepted());
     let answered = ChangeTunnel {
         update: Some(TunnelUpdate {
             state: Some(TunnelState::Established.into()),
-            peer_tunnel_id: Some(9),
-            host_name: Some(b"next".to_vec()),
+            answer: Some(crate::commands::TunnelAnswer {
+                peer_tunnel_id: 9,
+                host_name: b"next".to_vec(),
+                ..Default::default()
+            }),
             ..TunnelUpdate::default()
         }),
         ..bench.next_change(0x0301)

@@ -6,15 +6,13 @@ use super::*;
 use crate::commands::{Command, Raise, Reclaim, RemoveTunnel};
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::NodeId;
-use crate::limits::{
-    COMMAND_VERSION, PROPOSER_CHECKED_FROM, SHARED_NETWORKS_FROM, SHARED_NETWORKS_MAX, TIMERS_FROM,
-};
+use crate::limits::{COMMAND_VERSION, SHARED_NETWORKS_MAX};
 use crate::table::Restore;
 use crate::testing::create;
 
 #[test]
 fn table_version_never_decreases() {
-    let mut bench = TableFixture::new();
+    let mut bench = TableFixture::empty_at(1);
     assert_eq!(bench.table.version(), 1);
     for version in [COMMAND_VERSION, 1, 0] {
         assert!(bench.run(Raise { version }).is_accepted());
@@ -26,13 +24,13 @@ fn table_version_never_decreases() {
 
 #[test]
 fn only_the_owner_may_change_a_tunnel_from_table_version_3() {
-    let mut bench = TableFixture::with_tunnel(0x0301);
+    let mut bench = TableFixture::at_version(1, 0x0301);
     let known = Raise { version: 2 };
     assert!(bench.run(known).is_accepted());
     let foreign = bench.next_change(0x0301);
     assert!(bench.run_from(2, foreign).is_accepted(), "same result as on older nodes");
 
-    let known = Raise { version: PROPOSER_CHECKED_FROM };
+    let known = Raise { version: 3 };
     assert!(bench.run(known).is_accepted());
     let next = bench.next_change(0x0301);
     let not_owner = Refusal::NotOwner { origin: 2, owner: NodeId::new(1) };
@@ -50,18 +48,18 @@ fn only_the_owner_may_change_a_tunnel_from_table_version_3() {
 
 #[test]
 fn table_version_survives_a_snapshot() {
-    let mut bench = TableFixture::new();
+    let mut bench = TableFixture::empty_at(1);
     assert!(bench.run(Raise { version: COMMAND_VERSION }).is_accepted());
     assert_eq!(through_snapshot(&bench.table).version(), COMMAND_VERSION);
 }
 
 #[test]
 fn timer_changes_need_their_table_version_and_survive_a_snapshot() {
-    let mut bench = TableFixture::new();
+    let mut bench = TableFixture::empty_at(1);
     let longer = bench.table.timers().step_towards(Timers::TIMEOUT_MAX).expect("a step");
-    assert!(bench.run(Raise { version: TIMERS_FROM - 1 }).is_accepted());
+    assert!(bench.run(Raise { version: 9 }).is_accepted());
     assert!(!bench.run(longer).is_accepted(), "an older member would refuse it");
-    assert!(bench.run(Raise { version: TIMERS_FROM }).is_accepted());
+    assert!(bench.run(Raise { version: 10 }).is_accepted());
     assert!(bench.run(longer).is_accepted());
     assert!(!bench.run(longer).is_accepted(), "its revision is used");
     let mut restore = Restore::default();
@@ -72,12 +70,12 @@ fn timer_changes_need_their_table_version_and_survive_a_snapshot() {
 
 #[test]
 fn shared_networks_are_validated_and_survive_a_snapshot() {
-    let mut bench = TableFixture::new();
+    let mut bench = TableFixture::empty_at(1);
     let net = |number: usize| (((number as u32) << 8).into(), 24);
     let add = |network| Command::change_shared_networks([network], []);
-    for version in [SHARED_NETWORKS_FROM - 1, SHARED_NETWORKS_FROM] {
+    for version in [12, 13] {
         assert!(bench.run(Raise { version }).is_accepted());
-        assert_eq!(bench.run(add(net(1))).is_accepted(), version == SHARED_NETWORKS_FROM);
+        assert_eq!(bench.run(add(net(1))).is_accepted(), version == 13);
     }
     for length in [0, 23, 32, 200] {
         assert!(!bench.run(add((net(1).0, length))).is_accepted(), "{length}");

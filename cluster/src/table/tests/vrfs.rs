@@ -1,78 +1,81 @@
-//! Tests of the same address in several VRFs.
+//! Tests of the same address in several VRFs, in both encodings.
 
 use super::*;
-use crate::commands::{ChangeTunnel, Command, ExtensionChange, PutSession, Raise};
-use crate::limits::{NAS_ATTRIBUTES_FROM, VRF_ID_MAX, VRFS_FROM};
-use crate::records::{NasAttributes, Vrf};
+use crate::commands::{ChangeTunnel, PutSession};
+use crate::limits::VRF_ID_MAX;
+use crate::records::{NasAttributes, SessionRow, TunnelNotes, Vrf};
 use crate::testing::{address, open};
 
 const TUNNEL: u16 = 0x0301;
 
-fn fixture(version: u32) -> TableFixture {
-    let mut bench = TableFixture::with_tunnel(TUNNEL);
-    assert!(bench.run(Raise { version }).is_accepted());
-    bench
+fn in_vrf(id: u16, vrf: u16) -> SessionRow {
+    let mut row = open(id, &format!("user{id}"), address(1));
+    row.grant.vrf = (vrf != 0).then(|| Box::new(Vrf { id: vrf.into(), name: "name".into() }));
+    row
 }
 
 /// Opens sessions, each given with its VRF, in one command and with the same address.
 fn log_in(bench: &mut TableFixture, sessions: &[(u16, u16)]) -> bool {
-    let put = |(id, _): &(u16, u16)| {
-        PutSession { row: Some(open(*id, &format!("user{id}"), address(1))), replaces: None }.into()
-    };
-    let set = |(id, vrf): &(u16, u16)| {
-        ExtensionChange::set(&Vrf::new(*vrf, "name".into())).of_session(session(*id))
-    };
-    let change = ChangeTunnel { sessions: sessions.iter().map(put).collect(), ..bench.next_change(TUNNEL) };
-    let extensions = sessions.iter().filter(|(_, vrf)| *vrf != 0).map(set).collect();
-    bench.run(Command::from(change).with_extensions(extensions)).is_accepted()
+    let put = |&(id, vrf): &(u16, u16)| PutSession { row: Some(in_vrf(id, vrf)), replaces: None }.into();
+    bench
+        .run(ChangeTunnel { sessions: sessions.iter().map(put).collect(), ..bench.next_change(TUNNEL) })
+        .is_accepted()
 }
 
 #[test]
 fn each_vrf_has_its_own_holder_and_hold_down_also_after_a_snapshot() {
-    let mut bench = fixture(VRFS_FROM);
-    assert!(log_in(&mut bench, &[(1, 1), (2, 2)]));
-    assert!(bench.remove(TUNNEL, 2).is_accepted());
-    assert_eq!(bench.table.session_vrf(tunnel(TUNNEL), session(2)).map(|vrf| vrf.id), Some(2));
-    bench.table = through_snapshot(&bench.table);
-    assert_eq!([0, 1, 2].map(|vrf| bench.table.released_in_vrf(vrf).count()), [0, 0, 1]);
-    assert_eq!(bench.table.holder(address(1).into()), None);
-    assert!(!log_in(&mut bench, &[(3, 2)]));
-    assert!(!log_in(&mut bench, &[(3, 3), (4, 0), (5, 1)]));
-    assert!(log_in(&mut bench, &[(6, 3), (7, 0)]), "the refused command has left nothing");
+    for version in [15, 18] {
+        let mut bench = TableFixture::at_version(version, TUNNEL);
+        assert!(log_in(&mut bench, &[(1, 1), (2, 2)]));
+        assert!(bench.remove(TUNNEL, 2).is_accepted());
+        bench.table = through_snapshot(&bench.table);
+        assert_eq!([0, 1, 2].map(|vrf| bench.table.released_in_vrf(vrf).count()), [0, 0, 1]);
+        assert_eq!(bench.table.holder(address(1).into()), None);
+        assert!(!log_in(&mut bench, &[(3, 2)]));
+        assert!(!log_in(&mut bench, &[(3, 3), (4, 0), (5, 1)]));
+        assert!(log_in(&mut bench, &[(6, 3), (7, 0)]), "the refused command has left nothing");
+    }
 }
 
 #[test]
 fn a_session_keeps_its_first_vrf() {
-    let mut bench = fixture(VRFS_FROM);
-    assert!(log_in(&mut bench, &[(1, 1), (2, 0)]));
-    assert!(log_in(&mut bench, &[(1, 1)]));
-    for sessions in [&[(1, 2)][..], &[(2, 2)], &[(3, 2), (3, 3)], &[(3, VRF_ID_MAX + 1)]] {
-        assert!(!log_in(&mut bench, sessions), "{sessions:?}");
+    for version in [15, 18] {
+        let mut bench = TableFixture::at_version(version, TUNNEL);
+        assert!(log_in(&mut bench, &[(1, 1), (2, 0)]));
+        assert!(log_in(&mut bench, &[(1, 1)]));
+        for sessions in [&[(1, 2)][..], &[(2, 2)], &[(3, VRF_ID_MAX + 1)]] {
+            assert!(!log_in(&mut bench, sessions), "{sessions:?}");
+        }
+        let mut again = in_vrf(4, 1);
+        again.ppp = in_vrf(1, 1).ppp;
+        assert!(bench.put_replacing(TUNNEL, again, Some((TUNNEL, 1))).is_accepted());
+        assert!(
+            bench
+                .session(TUNNEL, 1)
+                .is_some_and(|row| row.grant.vrf.is_some() && row.grant.addresses.is_empty())
+        );
     }
-    assert!(!log_in(&mut fixture(VRFS_FROM - 1), &[(1, 1)]));
+    let mut bench = TableFixture::with_tunnel(TUNNEL);
+    assert!(!log_in(&mut bench, &[(3, 2), (3, 3)]) && !log_in(&mut bench, &[(3, 2), (3, 0)]));
+    assert!(!log_in(&mut TableFixture::at_version(14, TUNNEL), &[(1, 1)]));
 }
 
 #[test]
 fn pending_records_keep_the_vrf_and_the_nas_of_their_session() {
     let records = |version| {
-        let mut bench = fixture(version);
-        let nas = |name: &str| {
-            ExtensionChange::set(&NasAttributes { identifier: name.into(), ..Default::default() })
-        };
+        let mut bench = TableFixture::at_version(version, TUNNEL);
+        let nas =
+            |name: &str| Some(Box::new(NasAttributes { identifier: name.into(), ..Default::default() }));
         assert!(log_in(&mut bench, &[(1, 5), (2, 0)]));
-        let both = vec![nas("tunnel"), nas("own").of_session(session(2))];
-        assert!(bench.run(Command::from(bench.next_change(TUNNEL)).with_extensions(both)).is_accepted());
+        let notes = Some(TunnelNotes { nas: nas("tunnel"), ..TunnelNotes::default() });
+        assert!(bench.run(ChangeTunnel { notes, ..bench.next_change(TUNNEL) }).is_accepted());
+        assert!(bench.put(TUNNEL, SessionRow { nas: nas("own"), ..in_vrf(2, 0) }).is_accepted());
         assert!(bench.remove(TUNNEL, 1).is_accepted() && bench.remove(TUNNEL, 2).is_accepted());
-        let table = through_snapshot(&bench.table);
-        Vec::from_iter(table.outbox().map(|record| {
-            let list = table.pending_extensions(record.sequence)?;
-            Some((
-                list.get::<Vrf>().unwrap_or_default().id,
-                list.get::<NasAttributes>().unwrap_or_default().identifier,
-            ))
+        Vec::from_iter(through_snapshot(&bench.table).outbox().map(|record| {
+            let (vrf, nas) = (record.session.grant.vrf.as_ref(), record.nas.as_ref());
+            format!("{} {}", vrf.map_or(0, |vrf| vrf.id), nas.map_or("-", |nas| &nas.identifier))
         }))
     };
-    let with = |vrf, nas: &str| Some((vrf, nas.to_owned()));
-    assert_eq!(records(NAS_ATTRIBUTES_FROM), [with(5, ""), None, with(5, "tunnel"), with(0, "own")]);
-    assert_eq!(records(NAS_ATTRIBUTES_FROM - 1), [None, None, None, None], "older members store none");
+    assert_eq!([records(17), records(18)], [["5 -", "0 -", "5 tunnel", "0 own"]; 2]);
+    assert_eq!(records(16), ["0 -"; 4], "older members store none");
 }

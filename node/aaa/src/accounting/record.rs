@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use holdfast_cluster::records::{
-    AccountingKind, NextLnsRow, PppRow, Prefix, SessionRow, SocketAddress, Traffic,
+    AccountingKind, Grant, NextLnsRow, PppRow, Prefix, SessionRow, SocketAddress, Traffic,
 };
 use holdfast_config::radius_attributes::dictionary::{Code, TUNNEL_TYPE_L2TP, attribute, vendor};
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -141,7 +141,7 @@ fn write_session(
     }
     session_attributes(packet, &nas.identity, facts);
     if let Some(ppp) = &facts.row.ppp {
-        write_subscriber(packet, ppp, SessionKind::of(facts.row).next_lns());
+        write_subscriber(packet, ppp, &facts.row.grant, SessionKind::of(facts.row).next_lns());
     }
 }
 
@@ -156,11 +156,11 @@ fn write_next_lns(packet: &mut Builder, next_lns: &NextLnsRow) {
         .tagged_octets(attribute::TUNNEL_ASSIGNMENT_ID, TAG, next_lns.name.as_bytes());
 }
 
-fn write_subscriber(packet: &mut Builder, ppp: &PppRow, next_lns: Option<&NextLnsRow>) {
+fn write_subscriber(packet: &mut Builder, ppp: &PppRow, grant: &Grant, next_lns: Option<&NextLnsRow>) {
     if let Some(next_lns) = next_lns {
         write_next_lns(packet, next_lns);
     }
-    let identity = ppp.identity.clone().unwrap_or_default();
+    let identity = &grant.identity;
     let user = match identity.accounted_user.is_empty() {
         true => &ppp.user,
         false => &identity.accounted_user,
@@ -174,27 +174,21 @@ fn write_subscriber(packet: &mut Builder, ppp: &PppRow, next_lns: Option<&NextLn
         .clipped(attribute::USER_NAME, user)
         .u32(attribute::ACCT_AUTHENTIC, granted_by)
         .clipped(attribute::CHARGEABLE_USER_IDENTITY, &identity.chargeable_user);
-    for class in &ppp.classes {
+    for class in &grant.classes {
         packet.octets(attribute::CLASS, class);
     }
-    for prefix in &ppp.addresses {
-        match prefix.ip() {
-            Some(IpAddr::V4(address)) if prefix.length == 32 => {
-                packet
-                    .ipv4(attribute::FRAMED_IP_ADDRESS, address)
-                    .ipv4(attribute::FRAMED_IP_NETMASK, Ipv4Addr::BROADCAST);
-            }
-            // IPv6 prefixes are written below, as link prefix or delegated prefix.
-            Some(IpAddr::V4(_) | IpAddr::V6(_)) | None => {}
-        }
+    if let Some(address) = grant.ipv4_address() {
+        packet
+            .ipv4(attribute::FRAMED_IP_ADDRESS, address)
+            .ipv4(attribute::FRAMED_IP_NETMASK, Ipv4Addr::BROADCAST);
     }
-    let ipv6cp = ppp.ipv6cp().filter(|ncp| ncp.open);
+    let ipv6cp = ppp.ipv6cp.as_deref().filter(|ncp| ncp.open);
     if let Some(ipv6cp) = ipv6cp {
         packet.octets(attribute::FRAMED_INTERFACE_ID, &ipv6cp.peer);
     }
     for (kind, prefix) in [
-        (attribute::FRAMED_IPV6_PREFIX, &ppp.link_prefix),
-        (attribute::DELEGATED_IPV6_PREFIX, &ppp.delegated_prefix),
+        (attribute::FRAMED_IPV6_PREFIX, &grant.link_prefix),
+        (attribute::DELEGATED_IPV6_PREFIX, &grant.delegated_prefix),
     ] {
         if let Some(prefix) = prefix.as_ref().and_then(ipv6_net) {
             packet.prefix(kind, prefix);

@@ -1,10 +1,10 @@
 //! Merges the access lists of a CoA-Request with the session's current ones. A request that covers only one
 //! direction or address family leaves the other restrictions in force.
 
+use holdfast_cluster::records::Service;
 use holdfast_config::radius_attributes::{Direction, Family};
 use holdfast_dataplane::filter::{self, Action, Rule};
 use holdfast_lns::session_change::SessionSettingsChange;
-use holdfast_lns::subscriber_profile::ServiceSettings;
 
 use super::ack_nak::{ErrorCause, NakReason};
 use crate::Policies;
@@ -32,7 +32,7 @@ impl ReplacedFilterScopes {
     pub fn keep_rest(
         &self,
         change: &mut SessionSettingsChange,
-        current: &ServiceSettings,
+        current: &Service,
         policies: &Policies,
     ) -> Result<(), NakReason> {
         if let Some(filters) = change.filters.as_mut().filter(|_| !self.filters.is_empty()) {
@@ -121,8 +121,7 @@ mod tests {
         let mut change = reading.change.expect("valid");
         policies.complete_change(&mut change).expect("known names");
         let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
-        let current =
-            ServiceSettings { filters: owned(filters), rules: owned(rules), ..ServiceSettings::default() };
+        let current = Service { filters: owned(filters), rules: owned(rules), ..Service::default() };
         reading.replaced.keep_rest(&mut change, &current, &policies).expect("short");
         (change.filters, change.rules)
     }

@@ -18,9 +18,8 @@ use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::classification::{ClassifiedAttribute, items};
 use crate::radius::quota::QuotaCollector;
 use crate::radius::rates_and_filters::{self, AttributeContext, RequestedRatesAndFilters};
-use crate::radius::reply::{interim_interval, merge_expiry, merge_timeout};
-use crate::radius::vrf_names;
 use crate::radius::{Attribute, AttributeValueError, Packet};
+use crate::radius::{stored_values, vrf_names};
 
 /// Maximum Class attributes per session. A request with more is rejected.
 const CLASSES_MAX: usize = 16;
@@ -60,9 +59,9 @@ pub fn parse_coa<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> Pars
                 Outcome::Applied
             }
             (None, Action::Quota(kind)) => volume.take(item, kind),
-            (None, Action::Session(SessionAttribute::Expiry)) => {
-                merge_expiry(&mut change.expires_unix_s, &item.value, context.time.zone)
-                    .map_or_else(Outcome::rejected, |_| Outcome::Applied)
+            (None, Action::Stored(stored)) if stored.is_changeable => {
+                stored_values::read(&mut change.grant, stored, &item.value, context)
+                    .map_or_else(Outcome::rejected, |()| Outcome::Applied)
             }
             (None, Action::Session(kind)) => {
                 read_session_attribute(&mut change, &item.value, kind).unwrap_or_else(Outcome::rejected)
@@ -168,9 +167,6 @@ fn read_session_attribute(
             return Err(a.wrong("must be PPP"));
         }
         SessionAttribute::ServiceType | SessionAttribute::FramedProtocol => {}
-        SessionAttribute::SessionTimeout => merge_timeout(change.session_timeout_s.get_or_insert(0), a)?,
-        SessionAttribute::IdleTimeout => merge_timeout(change.idle_timeout_s.get_or_insert(0), a)?,
-        SessionAttribute::InterimInterval => change.interim_interval_s = Some(interim_interval(a)?),
         SessionAttribute::Class => {
             let classes = change.classes.get_or_insert_default();
             classes.push(a.value.to_vec());
@@ -184,11 +180,11 @@ fn read_session_attribute(
 }
 
 fn replaced_scopes(
-    RequestedRatesAndFilters { service, lists, .. }: &RequestedRatesAndFilters,
+    RequestedRatesAndFilters { service, policy_down, lists, .. }: &RequestedRatesAndFilters,
     context: AttributeContext<'_>,
 ) -> ReplacedFilterScopes {
     // A QoS attribute replaces all filters with those of its policy.
-    let names_policy = !service.policy.is_empty() || !service.policy_down.is_empty();
+    let names_policy = !service.policy.is_empty() || !policy_down.is_empty();
     let named = service.filters.iter().filter(|_| !names_policy);
     ReplacedFilterScopes {
         filters: named.filter_map(|name| Some(context.policies.resolve(name)?.1)).collect(),
@@ -198,13 +194,13 @@ fn replaced_scopes(
 
 fn with_service(
     change: SessionSettingsChange,
-    RequestedRatesAndFilters { service, up, down, .. }: RequestedRatesAndFilters,
+    RequestedRatesAndFilters { service, policy_down, up, down, .. }: RequestedRatesAndFilters,
 ) -> SessionSettingsChange {
     let named = |policy: String| Some(policy).filter(|policy| !policy.is_empty());
     let listed = |list: Vec<String>| Some(list).filter(|list| !list.is_empty());
     SessionSettingsChange {
         policy: named(service.policy),
-        policy_down: named(service.policy_down),
+        policy_down: named(policy_down),
         filters: listed(service.filters),
         rules: listed(service.rules),
         rate_up: up.map(|limit| limit.rate),
@@ -265,9 +261,12 @@ mod tests {
             policy: Some("slow".to_owned()),
             filters: Some(vec!["garden".to_owned(), "no-smtp".to_owned()]),
             rules: Some(vec!["deny in ip from any to any".to_owned()]),
-            session_timeout_s: Some(3600),
-            idle_timeout_s: Some(0),
-            interim_interval_s: Some(60),
+            grant: holdfast_cluster::records::Grant {
+                session_timeout_s: Some(3600),
+                idle_timeout_s: Some(0),
+                interim_interval_s: Some(60),
+                ..Default::default()
+            },
             classes: Some(vec![b"gold".to_vec(), vec![0, 1]]),
             ..SessionSettingsChange::default()
         };

@@ -2,9 +2,9 @@
 //! values. Billing systems send the whole plan in a CoA-Request, and copy a Disconnect-Request from an
 //! accounting record.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
-use holdfast_cluster::records::{PppRow, Prefix, SessionRow};
+use holdfast_cluster::records::{Prefix, SessionRow};
 use holdfast_config::radius_attributes::dictionary::{
     FRAMED_PROTOCOL_PPP, NAS_PORT_TYPE_VIRTUAL, attribute, service_type,
 };
@@ -40,7 +40,6 @@ enum AttributeComparison {
 struct CurrentSession<'c> {
     space: AddressSpace<'c>,
     row: &'c SessionRow,
-    ppp: &'c PppRow,
     request: &'c Packet<'c>,
 }
 
@@ -78,9 +77,7 @@ pub fn check<'a, 'c>(
     row: &SessionRow,
     space: impl Into<AddressSpace<'c>>,
 ) -> Option<AttributeResult<'a>> {
-    let not_open = PppRow::default();
-    let ppp = row.ppp.as_ref().unwrap_or(&not_open);
-    let current = CurrentSession { space: space.into(), row, ppp, request };
+    let current = CurrentSession { space: space.into(), row, request };
     repeated.iter().find_map(|item| {
         let why = match current.compare(item) {
             AttributeComparison::Different => DIFFERENT,
@@ -97,7 +94,7 @@ fn same_if(is_same: bool) -> AttributeComparison {
 
 impl CurrentSession<'_> {
     fn compare(&self, item: &ClassifiedAttribute<'_>) -> AttributeComparison {
-        let (ppp, a) = (self.ppp, &item.value);
+        let (has_mppe, a) = (self.row.ppp.as_ref().is_some_and(mppe::is_on), &item.value);
         let number = a.u32().ok();
         match item.action {
             Action::Network(Kind::Pool { is_standard: false })
@@ -114,14 +111,14 @@ impl CurrentSession<'_> {
             Action::Network(kind) => AddressAttributeReader::profile_from_attribute(item, kind)
                 .map_or(AttributeComparison::Different, |wanted| self.compare_network(&wanted)),
             Action::Mppe(MppeAttribute::Policy) => {
-                same_if(number == Some(ALLOWED) || (number == Some(REQUIRED) && mppe::is_on(ppp)))
+                same_if(number == Some(ALLOWED) || (number == Some(REQUIRED) && has_mppe))
             }
             Action::Mppe(MppeAttribute::Types) => {
-                same_if(number.is_some_and(|types| types & TYPE_128 != 0 || !mppe::is_on(ppp)))
+                same_if(number.is_some_and(|types| types & TYPE_128 != 0 || !has_mppe))
             }
-            Action::Session(SessionAttribute::TerminationAction) => same_if(
-                number == Some(ppp.identity.as_ref().map_or(0, |identity| identity.termination_action)),
-            ),
+            Action::Session(SessionAttribute::TerminationAction) => {
+                same_if(number == Some(self.row.grant.identity.termination_action))
+            }
             // An unsupported attribute with a neutral value, such as a time limit of 0.
             Action::Unsupported(_) => AttributeComparison::Same,
             // The session has been selected by this VRF.
@@ -131,10 +128,7 @@ impl CurrentSession<'_> {
     }
 
     fn address(&self) -> Option<Ipv4Addr> {
-        self.ppp.addresses.iter().find_map(|prefix| match prefix.ip()? {
-            IpAddr::V4(address) => Some(address),
-            IpAddr::V6(_) => None,
-        })
+        self.row.grant.ipv4_address()
     }
 
     fn is_in(&self, pool: &PoolConfig) -> bool {
@@ -173,7 +167,15 @@ impl CurrentSession<'_> {
         match () {
             // Accounting reports this mask for every session.
             () if mask == Ipv4Addr::BROADCAST => AttributeComparison::NoEffect,
-            () if self.ppp.routes.contains(&grant_row::prefix(net.into())) => AttributeComparison::Same,
+            () if self
+                .row
+                .grant
+                .routes
+                .iter()
+                .any(|route| route.network == grant_row::prefix(net.into())) =>
+            {
+                AttributeComparison::Same
+            }
             () if would_be_routed && !self.is_in_any_pool() => AttributeComparison::Different,
             () => AttributeComparison::NoEffect,
         }
@@ -182,7 +184,7 @@ impl CurrentSession<'_> {
     /// Compares the session's network settings with `wanted`, a profile that was built from a single
     /// attribute.
     fn compare_network(&self, wanted: &SubscriberProfile) -> AttributeComparison {
-        let (ppp, servers) = (self.ppp, rows::dns_servers(self.row));
+        let (grant, servers) = (&self.row.grant, rows::dns_servers(self.row));
         let has_ipv6 = wanted.link_prefix.is_some()
             || wanted.delegated_prefix.is_some()
             || wanted.routes.iter().any(|route| route.net.addr().is_ipv6());
@@ -193,18 +195,23 @@ impl CurrentSession<'_> {
             wanted.routes.iter().all(|route| self.has_route(route))
                 && wanted.dns.iter().all(|server| servers.contains(&(*server).into()))
                 && wanted.dns6.iter().all(|server| servers.contains(&(*server).into()))
-                && self.has_prefix(&wanted.link_prefix, &ppp.link_prefix, |pool| &pool.ipv6.link)
-                && self
-                    .has_prefix(&wanted.delegated_prefix, &ppp.delegated_prefix, |pool| &pool.ipv6.delegated)
-                && wanted.interface_id.is_none_or(|id| ppp.ipv6cp().is_none_or(|ncp| ncp.peer == id))
-                && [0, grant_row::service(ppp.service.as_ref()).mtu].contains(&wanted.service.mtu),
+                && self.has_prefix(&wanted.link_prefix, &grant.link_prefix, |pool| &pool.ipv6.link)
+                && self.has_prefix(&wanted.delegated_prefix, &grant.delegated_prefix, |pool| {
+                    &pool.ipv6.delegated
+                })
+                && wanted.interface_id.is_none_or(|id| {
+                    self.row.ppp.iter().flat_map(|ppp| &ppp.ipv6cp).all(|ncp| ncp.peer == id)
+                })
+                && [0, grant.service.mtu].contains(&wanted.grant.service.mtu),
         )
     }
 
     fn has_route(&self, route: &Route) -> bool {
-        let metrics = self.ppp.route_metrics.iter().chain(std::iter::repeat(&0));
-        let wanted = (&grant_row::prefix(route.net), &route.metric);
-        self.ppp.routes.iter().zip(metrics).any(|own| own == wanted)
+        self.row
+            .grant
+            .routes
+            .iter()
+            .any(|own| own.network == grant_row::prefix(route.net) && own.metric == route.metric)
     }
 
     fn has_prefix(
@@ -232,6 +239,7 @@ impl CurrentSession<'_> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_cluster::records::{self, Grant};
     use holdfast_config::Config;
     use std::path::Path;
 
@@ -250,15 +258,18 @@ mod tests {
     fn is_accepted(address: [u8; 4], fill: impl FnOnce(&mut Builder) -> &mut Builder) -> bool {
         let config = Config::parse(Path::new("h.toml"), CONFIG, []).expect("valid");
         let prefix = |text: &str| grant_row::prefix(text.parse().expect("a network"));
-        let ppp = PppRow {
+        let grant = Grant {
             addresses: vec![Prefix::host(address.into())],
             delegated_prefix: Some(prefix("2001:db8:100::/56")),
-            routes: vec![prefix("203.0.113.8/29")],
-            route_metrics: vec![1],
+            routes: vec![records::Route {
+                network: prefix("203.0.113.8/29"),
+                metric: 1,
+                ..Default::default()
+            }],
             dns6: vec![vec![0x20; 16]],
-            ..PppRow::default()
+            ..Grant::default()
         };
-        let row = SessionRow { ppp: Some(ppp), ..SessionRow::default() };
+        let row = SessionRow { grant, ..SessionRow::default() };
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
         fill(&mut builder);
         let bytes = builder.finish_request(b"s").expect("packet fits");

@@ -69,27 +69,24 @@ impl IdentifierHash {
 /// Returns the hashes of all identifiers of a session. The L2TP IDs and the IPv4 address are omitted, because
 /// they can be looked up directly.
 pub fn identifier_hashes(row: &SessionRow) -> Vec<IdentifierHash> {
-    let ppp = row.ppp.as_ref();
-    let identity = ppp.and_then(|ppp| ppp.identity.as_ref());
+    let (grant, identity) = (&row.grant, &row.grant.identity);
     let names = [
         row.user().and_then(IdentifierHash::of_user),
-        identity.and_then(|identity| IdentifierHash::of_user(&identity.accounted_user)),
+        IdentifierHash::of_user(&identity.accounted_user),
         IdentifierHash::new(attribute::CALLED_STATION_ID, clipped(&row.called_number)),
         IdentifierHash::new(attribute::CALLING_STATION_ID, clipped(&row.calling_number)),
         IdentifierHash::new(attribute::ACCT_SESSION_ID, row.acct_session_id.as_bytes()),
-        identity.and_then(|identity| {
-            IdentifierHash::new(attribute::CHARGEABLE_USER_IDENTITY, &identity.chargeable_user)
-        }),
+        IdentifierHash::new(attribute::CHARGEABLE_USER_IDENTITY, &identity.chargeable_user),
         interface_id(row).and_then(|id| IdentifierHash::new(attribute::FRAMED_INTERFACE_ID, id)),
-        ppp.and_then(|ppp| ppp.link_prefix.as_ref()).and_then(IdentifierHash::of_prefix),
-        ppp.and_then(|ppp| ppp.delegated_prefix.as_ref()).and_then(IdentifierHash::of_delegated),
+        grant.link_prefix.as_ref().and_then(IdentifierHash::of_prefix),
+        grant.delegated_prefix.as_ref().and_then(IdentifierHash::of_delegated),
     ];
     names.into_iter().flatten().collect()
 }
 
 /// Returns the subscriber's interface identifier, as negotiated by IPV6CP.
 fn interface_id(row: &SessionRow) -> Option<&[u8]> {
-    Some(&row.ppp.as_ref()?.ipv6cp()?.peer)
+    Some(&row.ppp.as_ref()?.ipv6cp.as_deref()?.peer)
 }
 
 /// Returns whether the attribute identifies a session or the NAS, rather than requesting a change.
@@ -198,29 +195,26 @@ impl SessionCriterion {
     }
 
     fn matches(&self, tunnel: TunnelId, row: &SessionRow) -> bool {
-        let ppp = row.ppp.as_ref();
-        let identity = ppp.and_then(|ppp| ppp.identity.as_ref());
+        let (grant, identity) = (&row.grant, &row.grant.identity);
         match self {
             Self::UserName(name) => {
                 row.user().is_some_and(|user| user.eq_ignore_ascii_case(name))
-                    || identity.is_some_and(|identity| identity.accounted_user == *name)
+                    || identity.accounted_user == *name
             }
             Self::NasPort(port) => row.nas_port == *port,
             Self::NasPortId(id) => *id == format!("{tunnel}/{}", row.session_id).as_bytes(),
             Self::Address(address) => {
                 let address = Prefix::host(IpAddr::V4(*address));
-                ppp.is_some_and(|ppp| ppp.addresses.contains(&address))
+                grant.addresses.contains(&address)
             }
             Self::CalledNumber(number) => clipped(&row.called_number) == number.as_slice(),
             Self::CallingNumber(number) => clipped(&row.calling_number) == number.as_slice(),
             Self::AcctSessionId(id) => row.acct_session_id.as_bytes() == id.as_slice(),
             Self::MultiSessionId => false,
-            Self::ChargeableUser(user) => identity.is_some_and(|identity| identity.chargeable_user == *user),
+            Self::ChargeableUser(user) => identity.chargeable_user == *user,
             Self::InterfaceId(id) => interface_id(row) == Some(id),
-            Self::DelegatedPrefix(prefix) => {
-                ppp.is_some_and(|ppp| ppp.delegated_prefix.as_ref() == Some(prefix))
-            }
-            Self::LinkPrefix(prefix) => ppp.is_some_and(|ppp| ppp.link_prefix.as_ref() == Some(prefix)),
+            Self::DelegatedPrefix(prefix) => grant.delegated_prefix.as_ref() == Some(prefix),
+            Self::LinkPrefix(prefix) => grant.link_prefix.as_ref() == Some(prefix),
         }
     }
 
@@ -305,7 +299,7 @@ impl SessionSelector {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::records::{Identity, NcpRow, PppRow};
+    use holdfast_cluster::records::{Grant, Identity, NcpRow, PppRow};
     use holdfast_config::radius_attributes::dictionary::Code;
     use ipnet::Ipv6Net;
 
@@ -327,23 +321,22 @@ mod tests {
     }
 
     fn row() -> SessionRow {
-        let ncp = NcpRow { protocol: 0x8057, open: true, peer: vec![1; 8], ..NcpRow::default() };
+        let ncp = NcpRow { open: true, peer: vec![1; 8], ..NcpRow::default() };
         let prefix = Prefix {
             address: "2001:db8:1::".parse::<Ipv6Addr>().expect("valid address").octets().to_vec(),
             length: 64,
         };
-        let ppp = PppRow {
-            user: b"bob".to_vec(),
-            ncps: vec![ncp],
+        let ppp = PppRow { user: b"bob".to_vec(), ipv6cp: Some(Box::new(ncp)), ..PppRow::default() };
+        let grant = Grant {
             addresses: vec![Prefix::host(IpAddr::from([100, 64, 0, 7])), prefix.clone()],
             delegated_prefix: Some(Prefix { length: 56, ..prefix.clone() }),
             link_prefix: Some(prefix),
-            identity: Some(Identity {
+            identity: Identity {
                 accounted_user: b"bob@isp".to_vec(),
                 chargeable_user: b"line-7".to_vec(),
                 ..Identity::default()
-            }),
-            ..PppRow::default()
+            },
+            ..Grant::default()
         };
         SessionRow {
             session_id: 5,
@@ -352,6 +345,7 @@ mod tests {
             called_number: b"0190".to_vec(),
             acct_session_id: "0001-0002".to_owned(),
             ppp: Some(ppp),
+            grant,
             ..SessionRow::default()
         }
     }

@@ -3,7 +3,7 @@
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::PolicyConfig;
 use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
-use holdfast_lns::rows::service_sources::Source;
+use holdfast_lns::rows::service_sources::{self, Source};
 use holdfast_lns::session_change::SessionSettingsChange;
 
 use super::Policies;
@@ -18,14 +18,12 @@ pub enum RateUpdate {
     UnknownSource,
 }
 
-pub fn of_session(policies: &Policies, row: &SessionRow, sources: &[Source]) -> RateUpdate {
-    let Some(service) = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) else {
-        return RateUpdate::Current;
-    };
+pub fn of_session(policies: &Policies, row: &SessionRow) -> RateUpdate {
+    let (service, sources) = (&row.grant.service, service_sources::of(&row.grant));
     let rates = |it: &PolicyConfig| [(it.rate_up, it.burst_up), (it.rate_down, it.burst_down)];
     let old = (
         [(service.rate_up, service.burst_up), (service.rate_down, service.burst_down)],
-        LineRatePolicy::of(row),
+        LineRatePolicy::of(&row.grant),
     );
     let (mut new, mut has_source) = (old, false);
     for (direction, settings) in LIMITS.into_iter().enumerate() {
@@ -60,10 +58,9 @@ pub fn of_session(policies: &Policies, row: &SessionRow, sources: &[Source]) -> 
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::records::PppRow;
-    use holdfast_lns::rows::grant_row;
+    use holdfast_cluster::records::{Grant, Service};
     use holdfast_lns::rows::service_sources::Origin;
-    use holdfast_lns::subscriber_profile::{ServiceSettings, SubscriberProfile};
+    use holdfast_lns::subscriber_profile::SubscriberProfile;
 
     use super::*;
     use crate::policy::sources;
@@ -74,13 +71,22 @@ mod tests {
         Policies::of(&holdfast_config::test_config::with(&text))
     }
 
-    fn login(policies: &Policies, service: &ServiceSettings) -> SessionRow {
-        let mut profile = SubscriberProfile { service: service.clone(), ..SubscriberProfile::default() };
+    fn profile(service: &Service) -> SubscriberProfile {
+        SubscriberProfile {
+            grant: Grant { service: service.clone(), ..Grant::default() },
+            ..Default::default()
+        }
+    }
+
+    fn login(policies: &Policies, service: &Service) -> SessionRow {
+        let mut profile = profile(service);
         policies.complete_login(&mut profile).unwrap();
-        let ppp = PppRow { service: grant_row::service_row(&profile.service), ..PppRow::default() };
-        let mut row = SessionRow { ppp: Some(ppp), ..SessionRow::default() };
-        LineRatePolicy::store(&mut row, [profile.service.line_up, profile.service.line_down]);
-        row
+        SessionRow { ppp: Some(Default::default()), grant: profile.grant, ..SessionRow::default() }
+    }
+
+    fn update(policies: &Policies, mut row: SessionRow, sources: Vec<Source>) -> RateUpdate {
+        service_sources::store(&mut row.grant, sources);
+        of_session(policies, &row)
     }
 
     #[test]
@@ -90,14 +96,18 @@ mod tests {
         for (names, rate_up) in
             ["plan", "plan.out", "other.in plan.out"].into_iter().flat_map(|it| [(it, 0), (it, 9_000)])
         {
-            let service = ServiceSettings {
+            let service = Service {
                 filters: names.split(' ').map(String::from).collect(),
                 rate_up,
                 ..Default::default()
             };
             for (old, new) in versions.iter().flat_map(|old| versions.iter().map(move |new| (old, new))) {
                 let (row, expected) = (login(old, &service), login(new, &service));
-                match of_session(new, &row, &sources::of_service(old, &service, Origin::AccessAccept)) {
+                match update(
+                    new,
+                    row.clone(),
+                    sources::of_profile(old, &profile(&service), Origin::AccessAccept),
+                ) {
                     RateUpdate::Due(change) => {
                         assert!(change.is_in(&expected) && row != expected, "{service:?}: {change:?}")
                     }
@@ -110,11 +120,11 @@ mod tests {
     #[test]
     fn limit_that_radius_may_have_lifted_does_not_return() {
         let (old, new) = (policies(""), policies("rate_up = '1M'"));
-        let service = ServiceSettings { policy: "plan".into(), ..Default::default() };
+        let service = Service { policy: "plan".into(), ..Default::default() };
         let mut lifted =
             sources::of_change(&old, &SessionSettingsChange { rate_up: Some(0), ..Default::default() });
-        lifted.extend(sources::of_service(&old, &service, Origin::AccessAccept));
-        let updates = [&lifted[..], &[]].map(|sources| of_session(&new, &login(&old, &service), sources));
+        lifted.extend(sources::of_profile(&old, &profile(&service), Origin::AccessAccept));
+        let updates = [lifted, Vec::new()].map(|sources| update(&new, login(&old, &service), sources));
         assert_eq!(updates, [RateUpdate::Current, RateUpdate::UnknownSource]);
     }
 }

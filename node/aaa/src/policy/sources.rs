@@ -3,9 +3,9 @@
 //! Call these functions before [`Policies`] replaces the names with their values. They follow the same precedence.
 
 use holdfast_config::radius_attributes::Direction;
-use holdfast_lns::rows::service_sources::{Origin, Setting, Source};
+use holdfast_lns::rows::service_sources::{self, Origin, Setting, Source};
 use holdfast_lns::session_change::SessionSettingsChange;
-use holdfast_lns::subscriber_profile::ServiceSettings;
+use holdfast_lns::subscriber_profile::SubscriberProfile;
 
 use super::Policies;
 
@@ -13,12 +13,20 @@ use super::Policies;
 pub(super) const LIMITS: [[Setting; 2]; 2] =
     [[Setting::RateUp, Setting::LinePercentUp], [Setting::RateDown, Setting::LinePercentDown]];
 
-/// The sources for a service that `origin` has requested.
-pub fn of_service(policies: &Policies, service: &ServiceSettings, origin: Origin) -> Vec<Source> {
+/// Adds the sources to a login's grant. `local` is the origin if RADIUS is not.
+pub fn store(policies: &Policies, profile: &mut SubscriberProfile, local: Origin) {
+    let origin = if profile.grant.identity.server_group.is_empty() { local } else { Origin::AccessAccept };
+    let sources = of_profile(policies, profile, origin);
+    service_sources::store(&mut profile.grant, sources);
+}
+
+/// The sources for a profile that `origin` has requested.
+pub(super) fn of_profile(policies: &Policies, profile: &SubscriberProfile, origin: Origin) -> Vec<Source> {
+    let service = &profile.grant.service;
     let mut found = SourceList { policies, sources: Vec::new(), first_policy: [None; 2] };
     found.add_if(service.rate_up > 0, Setting::RateUp, origin, "");
     found.add_if(service.rate_down > 0, Setting::RateDown, origin, "");
-    let (up, down) = (&service.policy, &service.policy_down);
+    let (up, down) = (&service.policy, &profile.policy_down);
     let is_split = !up.is_empty() && !down.is_empty() && up != down;
     for (name, direction) in [(up, Direction::Up), (down, Direction::Down)] {
         if !name.is_empty() {
@@ -45,15 +53,7 @@ pub fn of_service(policies: &Policies, service: &ServiceSettings, origin: Origin
 
 /// The sources for what a CoA-Request changes.
 pub fn of_change(policies: &Policies, change: &SessionSettingsChange) -> Vec<Source> {
-    let service = ServiceSettings {
-        policy: change.policy.clone().unwrap_or_default(),
-        policy_down: change.policy_down.clone().unwrap_or_default(),
-        filters: change.filters.clone().unwrap_or_default(),
-        rate_up: change.rate_up.unwrap_or(0),
-        rate_down: change.rate_down.unwrap_or(0),
-        ..ServiceSettings::default()
-    };
-    let mut sources = of_service(policies, &service, Origin::Coa);
+    let mut sources = of_profile(policies, &super::requested_by(change), Origin::Coa);
     // A limit that RADIUS has lifted must not return with the policy's rates.
     let lifted = [(change.rate_up, Setting::RateUp), (change.rate_down, Setting::RateDown)];
     let lifted = lifted.into_iter().filter(|(rate, _)| *rate == Some(0));
@@ -105,6 +105,8 @@ impl SourceList<'_> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_cluster::records::Service;
+
     use holdfast_lns::subscriber_profile::SubscriberProfile;
 
     use super::*;
@@ -136,22 +138,21 @@ mod tests {
         for case in 0..6 * 6 * 6 * 2 {
             let [policy, policy_down, filter] = [1, 6, 36].map(|step| named[case / step % 6].to_owned());
             let filters = Vec::from_iter(Some(filter).filter(|name| !name.is_empty()));
-            let service = ServiceSettings {
-                policy,
-                policy_down,
-                filters,
-                rate_up: case as u64 / 216,
-                ..Default::default()
-            };
-            let mut found = of_service(&policies, &service, Origin::AccessAccept);
+            let mut profile = SubscriberProfile { policy_down, ..SubscriberProfile::default() };
+            profile.grant.service =
+                Service { policy, filters, rate_up: case as u64 / 216, ..Default::default() };
+            let service = (profile.grant.service.clone(), profile.policy_down.clone());
+            let mut found = of_profile(&policies, &profile, Origin::AccessAccept);
             found.retain(|it| it.setting != Setting::LinePercentUp);
-            let mut profile = SubscriberProfile { service: service.clone(), ..SubscriberProfile::default() };
             policies.complete_login(&mut profile).expect("there is a fallback");
-            let rates =
-                [(Setting::RateUp, profile.service.rate_up), (Setting::RateDown, profile.service.rate_down)];
+            let rates = [
+                (Setting::RateUp, profile.grant.service.rate_up),
+                (Setting::RateDown, profile.grant.service.rate_down),
+            ];
             let mut expected =
                 rates.map(|(setting, rate)| source(setting, names[rate as usize / 1_000_000])).to_vec();
-            for (filter, _) in profile.service.filters.iter().filter_map(|name| policies.resolve(name)) {
+            for (filter, _) in profile.grant.service.filters.iter().filter_map(|name| policies.resolve(name))
+            {
                 expected.push(source(Setting::Filter(filter.to_owned()), &filter[3..]));
             }
             let is_same =

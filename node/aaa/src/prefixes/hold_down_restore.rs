@@ -12,10 +12,7 @@ use super::{PrefixAllocator, PrefixKind, ReleasedPrefix, SessionPrefixes};
 
 /// Returns the link prefix and the delegated prefix in a session's row.
 pub fn prefixes_of_row(row: &SessionRow) -> SessionPrefixes {
-    let Some(ppp) = &row.ppp else {
-        return SessionPrefixes::default();
-    };
-    [to_ipv6_net(ppp.link_prefix.as_ref()), to_ipv6_net(ppp.delegated_prefix.as_ref())]
+    [to_ipv6_net(row.grant.link_prefix.as_ref()), to_ipv6_net(row.grant.delegated_prefix.as_ref())]
 }
 
 impl PrefixAllocator {

@@ -208,25 +208,26 @@ fn granted(
         None => String::new(),
     };
     let until_expiry = profile
+        .grant
         .expires_unix_s
         .map(|date| u32::try_from(date.saturating_sub(request.context.time.unix_s)).unwrap_or(u32::MAX));
-    let timeouts = until_expiry.into_iter().chain([profile.session_timeout_s]);
+    let timeouts = until_expiry.into_iter().chain([profile.grant.session_timeout_s()]);
     Ok(GrantedSettings {
         switched_to: profile.next.iter().map(|next| next.endpoint.to_string()).collect(),
         ipv4,
         link_prefix: prefix(&profile.link_prefix),
         delegated_prefix: prefix(&profile.delegated_prefix),
-        policy: profile.service.policy,
-        vrf: profile.vrf.granted.map(|vrf| vrf.name).unwrap_or_default(),
+        policy: profile.grant.service.policy,
+        vrf: profile.grant.vrf.map(|vrf| vrf.name).unwrap_or_default(),
         line_metric: profile.line.metric,
         is_bonded: profile.line.bond.is_some(),
-        rate_down_bits_per_second: profile.service.rate_down,
-        rate_up_bits_per_second: profile.service.rate_up,
-        filters: profile.service.filters,
-        filter_rules: profile.service.rules,
+        rate_down_bits_per_second: profile.grant.service.rate_down,
+        rate_up_bits_per_second: profile.grant.service.rate_up,
+        filters: profile.grant.service.filters,
+        filter_rules: profile.grant.service.rules,
         session_timeout_seconds: timeouts.filter(|seconds| *seconds > 0).min().unwrap_or(0),
-        quota: profile.quota.map(|limits| quota::report(&limits, Usage::default())),
-        idle_timeout_seconds: profile.idle_timeout_s,
+        quota: profile.grant.quota.map(|limits| quota::report(&limits, Usage::default())),
+        idle_timeout_seconds: profile.grant.idle_timeout_s.unwrap_or(0),
     })
 }
 

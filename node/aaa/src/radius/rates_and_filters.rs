@@ -5,9 +5,9 @@ mod rates;
 
 use std::sync::LazyLock;
 
+use holdfast_cluster::records::Service;
 use holdfast_config::AttributeSettings;
 use holdfast_config::radius_attributes::{Action, Direction, RateOrFilterAttribute as Kind};
-use holdfast_lns::subscriber_profile::ServiceSettings;
 use holdfast_telemetry::dates::WallTime;
 
 use self::acls::FilterCollector;
@@ -32,6 +32,8 @@ pub struct AttributeContext<'c> {
     pub settings: &'c AttributeSettings,
     /// The current time and time zone, for expiry dates.
     pub time: WallTime,
+    /// The session table's version, which decides what can be stored.
+    pub table_version: u32,
 }
 
 /// A configuration without policies, filters or overrides of the attribute table.
@@ -39,7 +41,12 @@ impl Default for AttributeContext<'_> {
     fn default() -> Self {
         static EMPTY: LazyLock<(Policies, AttributeSettings)> = LazyLock::new(Default::default);
         let (policies, settings) = &*EMPTY;
-        Self { policies, settings, time: WallTime::default() }
+        Self {
+            policies,
+            settings,
+            time: WallTime::default(),
+            table_version: holdfast_cluster::limits::COMMAND_VERSION,
+        }
     }
 }
 
@@ -57,7 +64,9 @@ pub(crate) struct RateAndFilterCollector<'c> {
 #[derive(Debug)]
 pub(crate) struct RequestedRatesAndFilters {
     /// The service settings. A rate that the packet does not set is 0.
-    pub service: ServiceSettings,
+    pub service: Service,
+    /// The name of a separate policy for the download.
+    pub policy_down: String,
     /// The rate limit for the upload, if the packet sets one.
     pub up: Option<RateAndBurst>,
     /// The rate limit for the download, if the packet sets one.
@@ -105,18 +114,17 @@ impl<'c> RateAndFilterCollector<'c> {
         let (filters, rules) = self.access.finish(&mut correct);
         let [policy, policy_down] = self.policies;
         let (up_limit, down_limit) = (up.unwrap_or_default(), down.unwrap_or_default());
-        let service = ServiceSettings {
+        let service = Service {
             policy,
-            policy_down,
             rate_up: up_limit.rate,
             rate_down: down_limit.rate,
             burst_up: up_limit.burst,
             burst_down: down_limit.burst,
             filters,
             rules,
-            ..ServiceSettings::default()
+            ..Service::default()
         };
-        RequestedRatesAndFilters { service, up, down, lists }
+        RequestedRatesAndFilters { service, policy_down, up, down, lists }
     }
 
     /// Applies a matching `[[rate_attribute]]`, which overrides the attribute table. It does not apply to
@@ -141,7 +149,7 @@ impl<'c> RateAndFilterCollector<'c> {
             Some(Kind::FilterId) if !text.is_some_and(rate_formats::is_rate_like) => return None,
             Some(_) => text,
             // An attribute such as Class can occur several times, so use only values that look like a rate.
-            None if matches!(item.action, Action::Session(_)) => {
+            None if matches!(item.action, Action::Session(_) | Action::Stored(_)) => {
                 Some(text.filter(|text| rate_formats::is_rate_like(text))?)
             }
             // A four-byte value of an unknown attribute is an integer, unless it looks like a rate in text

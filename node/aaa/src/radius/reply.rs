@@ -10,12 +10,11 @@ pub(crate) mod mppe;
 mod ms_chap;
 pub mod routes;
 mod switching;
-mod timeouts;
 
 use std::net::SocketAddr;
 
 use holdfast_config::radius_attributes::dictionary::{Code, FRAMED_PROTOCOL_PPP, attribute, service_type};
-use holdfast_config::radius_attributes::{Action, SessionAttribute};
+use holdfast_config::radius_attributes::{Action, GrantField, SessionAttribute, StoredValue};
 use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 
@@ -26,11 +25,9 @@ use super::classification::{ClassifiedAttribute, items};
 use super::packet::Packet;
 use super::quota::{self, QuotaCollector};
 use super::rates_and_filters::{self, AttributeContext};
+use super::stored_values;
 use super::unsupported::{self, PART_OF_VOLUME};
 use crate::policy::UnknownPolicy;
-
-pub use timeouts::interim_interval;
-pub(crate) use timeouts::{merge_expiry, merge_timeout};
 
 /// Maximum combined length of the Reply-Messages in bytes, which is what fits into a PAP Ack or Nak
 /// (RFC 1334 §2.2.2).
@@ -132,7 +129,7 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
         next: switching::read(&mut findings, request),
         ..SubscriberProfile::default()
     };
-    profile.identity.server_group = request.group.to_owned();
+    profile.grant.identity.server_group = request.group.to_owned();
     let is_switched = !profile.next.is_empty();
     let (mut service, mut network) =
         (rates_and_filters::RateAndFilterCollector::new(request.context), AddressAttributeReader::default());
@@ -151,6 +148,9 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
         *outcome = match (item.action, as_service) {
             (_, Some(rejected @ Outcome::Rejected(_))) => rejected,
             (Action::Session(kind), _) => apply_session_attribute(&mut profile, &item.value, kind, request),
+            (Action::Stored(stored), _) => {
+                apply_stored_value(&mut profile, stored, &item.value, request.context)
+            }
             (Action::Tunnel(_), _) => Outcome::Applied,
             (Action::Quota(kind), None) => volume.take(item, kind),
             // A quota also applies to a switched session, so it is not left to the next LNS.
@@ -173,11 +173,12 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
             (Action::Ignore | Action::Harmless | Action::Service(_), None) => Outcome::Ignored(item.effect),
         };
     }
-    profile.service = service.finish(&mut findings).service;
+    let requested = service.finish(&mut findings);
+    (profile.grant.service, profile.policy_down) = (requested.service, requested.policy_down);
     network.finish(&mut profile, &mut findings);
     mppe.finish(&mut profile, &mut findings);
     let limits = volume.finish(&mut findings).unwrap_or_default();
-    profile.quota = limits.applied(None).map(Box::new);
+    profile.grant.quota = limits.applied(None).map(Box::new);
     unsupported::join_volumes(&mut findings);
     profile.message.truncate(LONGEST_MESSAGE);
     let decision = decide(packet, request, profile, &findings);
@@ -219,6 +220,22 @@ fn decide(
     }
 }
 
+fn apply_stored_value(
+    profile: &mut SubscriberProfile,
+    stored: &StoredValue,
+    a: &Attribute<'_>,
+    context: AttributeContext<'_>,
+) -> Outcome {
+    match (stored_values::read(&mut profile.grant, stored, a, context), &stored.field) {
+        (Err(wrong), _) if stored.restricts => Outcome::rejected(wrong),
+        (Err(wrong), _) => Outcome::invalid(wrong),
+        (Ok(()), GrantField::Deadline(field)) if *field(&mut profile.grant) <= Some(context.time.unix_s) => {
+            Outcome::Rejected(EXPIRED)
+        }
+        (Ok(()), _) => Outcome::Applied,
+    }
+}
+
 /// Applies an attribute about the session as a whole.
 fn apply_session_attribute(
     profile: &mut SubscriberProfile,
@@ -227,7 +244,7 @@ fn apply_session_attribute(
     request: &AccessRequestInfo<'_>,
 ) -> Outcome {
     let is_switched = !profile.next.is_empty();
-    let identity = &mut profile.identity;
+    let identity = &mut profile.grant.identity;
     let mut take = || {
         match kind {
             SessionAttribute::Envelope => {}
@@ -243,9 +260,8 @@ fn apply_session_attribute(
             },
             SessionAttribute::UserName if a.value == request.name => {}
             SessionAttribute::UserName => identity.accounted_user = a.value.to_vec(),
-            SessionAttribute::Class => identity.classes.push(a.value.to_vec()),
+            SessionAttribute::Class => profile.grant.classes.push(a.value.to_vec()),
             SessionAttribute::State => identity.state = a.value.to_vec(),
-            SessionAttribute::ChargeableUser => identity.chargeable_user = a.value.to_vec(),
             SessionAttribute::ReplyMessage => profile.message.extend_from_slice(a.value),
             SessionAttribute::TerminationAction => {
                 identity.termination_action = a.u32().map_err(Outcome::invalid)?;
@@ -261,23 +277,6 @@ fn apply_session_attribute(
             }
             SessionAttribute::MsChapSuccess => {
                 profile.ms_chap_success = Some(ms_chap::success(a).map_err(Outcome::rejected)?)
-            }
-            SessionAttribute::SessionTimeout => {
-                merge_timeout(&mut profile.session_timeout_s, a).map_err(Outcome::rejected)?
-            }
-            SessionAttribute::Expiry => {
-                let time = request.context.time;
-                if merge_expiry(&mut profile.expires_unix_s, a, time.zone).map_err(Outcome::rejected)?
-                    <= time.unix_s
-                {
-                    return Err(Outcome::Rejected(EXPIRED));
-                }
-            }
-            SessionAttribute::IdleTimeout => {
-                merge_timeout(&mut profile.idle_timeout_s, a).map_err(Outcome::rejected)?
-            }
-            SessionAttribute::InterimInterval => {
-                profile.interim_interval_s = interim_interval(a).map_err(Outcome::invalid)?
             }
         }
         Ok(())

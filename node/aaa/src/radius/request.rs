@@ -4,10 +4,8 @@ mod attempt_log;
 mod nas_and_session_attributes;
 mod realm_hash;
 
-use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use holdfast_cluster::records::SessionRow;
 use holdfast_config::radius_attributes::dictionary::vendor::{self, microsoft};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_ppp::{AuthRequest, Credential, Secret};
@@ -59,7 +57,7 @@ impl RequestContent {
         let mut packet = Builder::new(Code::ACCESS_REQUEST, 0);
         packet.message_authenticator().octets(attribute::USER_NAME, &request.name);
         let password = credentials(&mut packet, &request.credential)?;
-        if let Some(address) = last_address(facts.row) {
+        if let Some(address) = facts.row.grant.ipv4_address() {
             packet.ipv4(attribute::FRAMED_IP_ADDRESS, address);
         }
         session_attributes(&mut packet, nas, facts);
@@ -188,17 +186,9 @@ fn credentials(packet: &mut Builder, credential: &Credential) -> Result<Option<S
     }
 }
 
-/// Returns the IPv4 address that the session had before LCP renegotiated, as a hint for the server.
-fn last_address(row: &SessionRow) -> Option<Ipv4Addr> {
-    let mut addresses = row.ppp.as_ref()?.addresses.iter();
-    addresses.find_map(|prefix| match prefix.ip() {
-        Some(IpAddr::V4(address)) => Some(address),
-        _ => None,
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use holdfast_cluster::records::SessionRow;
     use holdfast_protocol::TunnelId;
 
     use super::*;

@@ -30,9 +30,9 @@ fn the_most_specific_setting_wins_and_a_reseller_stays_in_its_vrfs() {
     ] {
         let mut profile = SubscriberProfile::default();
         profile.vrf.named.extend(attribute.map(str::to_owned));
-        profile.service.policy = policy.to_owned();
+        profile.grant.service.policy = policy.to_owned();
         Policies::of(&config).complete_login(&mut profile).expect("a known policy");
-        let space = select(&config, user.as_bytes(), &mut profile.vrf).ok();
+        let space = select(&config, user.as_bytes(), &profile.vrf).ok();
         assert_eq!(space.map(AddressSpace::name), expected, "{user} {attribute:?} {policy}");
     }
 }
@@ -65,7 +65,7 @@ fn assert_logins(sections: &[&str], logins: &[Login<'_>]) {
     let warnings = config.warnings().concat();
     for (user, group, named, expected) in logins {
         let mut profile = SubscriberProfile::default();
-        profile.identity.server_group = (*group).to_owned();
+        profile.grant.identity.server_group = (*group).to_owned();
         profile.vrf.named.extend(named.map(str::to_owned));
         let result = authorize(&config, user.as_bytes(), &mut profile);
         match (result.map(AddressSpace::name).map_err(|why| why.to_string()), expected) {
@@ -173,7 +173,7 @@ fn neither_a_misspelled_policy_nor_letter_case_leaves_the_realms_vrf() {
         [("ada", "typo", Some("blue")), ("ada@bank", "typo", None), ("ada@ban\u{212a}", "", Some("red"))]
     {
         let mut profile = SubscriberProfile::default();
-        profile.service.policy = policy.to_owned();
+        profile.grant.service.policy = policy.to_owned();
         Policies::of(&config).complete_login(&mut profile).expect("a fallback");
         assert_eq!(
             authorize(&config, user.as_bytes(), &mut profile).ok().map(AddressSpace::name),
@@ -199,7 +199,8 @@ fn a_reseller_cannot_use_an_unknown_policy_or_a_second_realm_unnoticed() {
     let config = with_groups(&[aaa, &reseller]);
     for (group, expected) in [("main", Some("red")), ("own", None)] {
         let mut profile = SubscriberProfile::default();
-        (profile.identity.server_group, profile.service.policy) = (group.into(), "made-up".into());
+        (profile.grant.identity.server_group, profile.grant.service.policy) =
+            (group.into(), "made-up".into());
         Policies::of(&config).complete_login(&mut profile).expect("a fallback");
         assert_eq!(authorize(&config, b"ada", &mut profile).ok().map(AddressSpace::name), expected);
     }
@@ -224,7 +225,7 @@ fn by_default_a_resellers_server_selects_only_the_vrf_of_its_realm() {
         ("ada", "", "red", true),
     ] {
         let mut profile = SubscriberProfile::default();
-        profile.identity.server_group = group.to_owned();
+        profile.grant.identity.server_group = group.to_owned();
         profile.vrf.named.push(named.to_owned());
         let result = authorize(&config, user.as_bytes(), &mut profile).map(AddressSpace::name);
         assert_eq!(result.ok(), is_accepted.then_some(named), "{user} at {group}");

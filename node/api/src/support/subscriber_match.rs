@@ -122,7 +122,7 @@ impl<'a> AccessLineIds<'a> {
     /// Reads the line identifiers from a session's row.
     pub fn of(row: &'a SessionRow) -> Self {
         let attribute = |number| {
-            let found = row.line_attributes().find(|attribute| attribute.number == number);
+            let found = row.line.iter().find(|attribute| attribute.number == number);
             found.map_or(&[][..], |attribute| &attribute.value)
         };
         Self {

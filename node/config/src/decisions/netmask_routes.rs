@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use holdfast_cluster::records::SessionRow;
-use holdfast_lns::rows::netmask;
-use ipnet::Ipv4Net;
+use holdfast_lns::rows::grant_row;
+use ipnet::{IpNet, Ipv4Net};
 
 use crate::{LoginConfig, NetmaskRoutes};
 
@@ -14,23 +14,23 @@ impl LoginConfig {
     pub fn routes_netmask(&self, network: Ipv4Net) -> bool {
         match self.netmask_routes {
             Some(NetmaskRoutes::All) => true,
-            Some(NetmaskRoutes::Narrow) | None => !netmask::is_wide(network),
+            Some(NetmaskRoutes::Narrow) | None => !grant_row::is_wide_netmask(network),
             Some(NetmaskRoutes::None) => false,
         }
     }
 
     /// The network of a wide netmask that the row has from another setting or release, and that is not routed.
     pub fn withheld_network(&self, row: &SessionRow) -> Option<Ipv4Net> {
-        netmask::wide_route(row.ppp.as_ref()?).filter(|network| !self.routes_netmask(*network))
+        let route = row.grant.routes.iter().find(|route| route.is_wide_netmask)?;
+        let IpNet::V4(network) = grant_row::net(&route.network)?.trunc() else { return None };
+        (!self.routes_netmask(network)).then_some(network)
     }
 
     /// The row without the route of [`Self::withheld_network`].
     pub fn routed(&self, row: &Arc<SessionRow>) -> Arc<SessionRow> {
         let mut row = row.clone();
-        if self.withheld_network(&row).is_some()
-            && let Some(ppp) = &mut Arc::make_mut(&mut row).ppp
-        {
-            ppp.routes.pop();
+        if self.withheld_network(&row).is_some() {
+            Arc::make_mut(&mut row).grant.routes.retain(|route| !route.is_wide_netmask);
         }
         row
     }

@@ -1,5 +1,7 @@
 //! Decides which user names can get an unverified session.
 
+use std::collections::BTreeSet;
+
 use holdfast_telemetry::names::eq_folded;
 
 use crate::{Config, DEFAULT_VRF, LacConfig};
@@ -42,16 +44,14 @@ impl Config {
     /// half of what an outage needs.
     pub fn max_rejected(&self) -> usize {
         let profiles = || self.lacs.iter().map(|lac| &lac.unverified);
-        let holds_rejected = |pool: &&String| {
-            profiles().any(|it| it.reject_policy.is_some() && it.pool.as_ref() == Some(pool))
-        };
-        let room = profiles().filter(|it| it.outage_policy.is_some()).map(|it| {
-            let prefixes = it
-                .pool
-                .iter()
-                .filter(holds_rejected)
-                .filter_map(|name| self.default_space().pool(name))
-                .flat_map(|pool| &pool.prefixes);
+        let of_rejected =
+            BTreeSet::from_iter(profiles().filter(|it| it.reject_policy.is_some()).map(|it| &it.pool));
+        let of_outages =
+            BTreeSet::from_iter(profiles().filter(|it| it.outage_policy.is_some()).map(|it| &it.pool));
+        let room = of_outages.into_iter().map(|name| {
+            let shared = name.iter().filter(|_| of_rejected.contains(name));
+            let prefixes =
+                shared.filter_map(|name| self.default_space().pool(name)).flat_map(|pool| &pool.prefixes);
             let addresses = prefixes.map(|net| 1 << (32 - net.prefix_len())).reduce(usize::saturating_add);
             addresses.unwrap_or(usize::MAX).min(self.login.max_unverified) / 2
         });

@@ -43,17 +43,16 @@ impl<'c> ServerGroup<'c> {
         Self { config, name }
     }
 
-    /// Checks the VRF that `settings` grant to `user`, whom this group has accepted. A local user has no group, and
+    /// Checks the `vrf` that `settings` select for `user`, whom this group has accepted. A local user has no group, and
     /// always passes.
     ///
     /// # Errors
     /// The login must be rejected.
-    pub fn check_vrf(self, user: &[u8], settings: &VrfSettings) -> Result<(), NotEntitled> {
+    pub fn check_vrf(self, user: &[u8], vrf: &str, settings: &VrfSettings) -> Result<(), NotEntitled> {
         if self.config.vrfs.is_empty() {
             return Ok(());
         }
         let typed = self.config.realm_of(user);
-        let vrf = settings.granted.as_ref().map_or(DEFAULT_VRF, |vrf| &vrf.name);
         let is_ordinary = vrf == settings.of_default_policy.as_deref().unwrap_or(DEFAULT_VRF);
         let is_named = !settings.named.is_empty();
         // A server can reach the VRF of `unknown_policy` with any made-up name.

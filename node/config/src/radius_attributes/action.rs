@@ -1,11 +1,15 @@
 //! The actions that Holdfast can take for a RADIUS attribute. [`Action`] says where each group of actions
 //! applies.
 
+use super::StoredValue;
+
 /// How Holdfast handles one kind of RADIUS attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Applies to every session, whether this LNS runs its PPP or switches it to another LNS.
     Session(SessionAttribute),
+    /// Like [`Self::Session`], for a value that goes straight into a field of the session's grant.
+    Stored(&'static StoredValue),
     /// Addresses and routes of a session whose PPP this LNS runs. A CoA-Request cannot change them.
     Network(AddressingAttribute),
     /// Rate limits and filters of a session whose PPP this LNS runs. A CoA-Request can change them.
@@ -38,14 +42,9 @@ pub enum SessionAttribute {
     UserName,
     Class,
     State,
-    ChargeableUser,
     ReplyMessage,
     TerminationAction,
     MsChapSuccess,
-    SessionTimeout,
-    Expiry,
-    IdleTimeout,
-    InterimInterval,
 }
 
 /// A CoA or Disconnect request cannot change these, but may carry them, because billing systems repeat the whole plan.

@@ -28,8 +28,12 @@ static BY_NUMBER: LazyLock<HashMap<(Option<u32>, u8), AttributeWithGroup>> = Laz
 });
 
 /// Cisco's pairs and interface commands.
-static PAIRS: LazyLock<Vec<AttributeWithGroup>> =
-    LazyLock::new(|| table::all().filter(|(known, _)| !known.key.is_empty()).collect());
+static PAIRS: LazyLock<Vec<AttributeWithGroup>> = LazyLock::new(|| {
+    let mut pairs = Vec::from_iter(table::all().filter(|(known, _)| !known.key.is_empty()));
+    // An exact key comes before a pattern that covers it.
+    pairs.sort_by_key(|(known, _)| known.key.ends_with('*'));
+    pairs
+});
 
 /// The name of a RADIUS attribute in the configuration, the log and the metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

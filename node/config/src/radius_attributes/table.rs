@@ -3,8 +3,11 @@
 //! An attribute that is not listed has no effect and is reported. `cargo testbed chart-schema` copies this table
 //! into docs/radius-attributes.md.
 
+use holdfast_cluster::limits::MINIMUM_VERSION;
+
 use super::Direction::{Down, Up};
 use super::Family::{V4, V6};
+use super::GrantField as F;
 use super::dictionary::vendor::{
     ACCEL_PPP, AIRESPACE, ARUBA, ASCEND, CAMBIUM, CHILLISPOT, CISCO, COLUBRIS, DLINK, ELTEX, ERX, EXPPP, H3C,
     HUAWEI, JUNIPER, MICROSOFT, MIKROTIK, MPD, NETELASTIC, NOKIA, NOMADIX, PFSENSE, REDBACK, ROARING_PENGUIN,
@@ -13,7 +16,7 @@ use super::dictionary::vendor::{
 use super::dictionary::{self, attribute as a};
 use super::{
     Action, AddressingAttribute as N, MppeAttribute, QuotaAttribute as Q, RateOrFilterAttribute as S,
-    SessionAttribute, TunnelAttribute, UnsupportedRestriction as U,
+    SessionAttribute, StoredValue, TunnelAttribute, UnsupportedRestriction as U,
 };
 
 /// A group of attributes with the same action.
@@ -85,7 +88,10 @@ pub static TABLE: &[AttributeGroup] = rows! {
     Action::Session(SessionAttribute::FramedProtocol), "must be PPP": standard(a::FRAMED_PROTOCOL);
     Action::Session(SessionAttribute::UserName), "user name in accounting": standard(a::USER_NAME);
     Action::Session(SessionAttribute::Class), "repeated in accounting": standard(a::CLASS);
-    Action::Session(SessionAttribute::ChargeableUser), "repeated in accounting": standard(a::CHARGEABLE_USER_IDENTITY);
+    Action::Stored(&StoredValue {
+        field: F::Bytes(|grant| &mut grant.identity.chargeable_user),
+        is_changeable: false, restricts: false, since: MINIMUM_VERSION,
+    }), "repeated in accounting": standard(a::CHARGEABLE_USER_IDENTITY);
     Action::Session(SessionAttribute::State), "stored with the session": standard(a::STATE);
     Action::Session(SessionAttribute::ReplyMessage), "text of the PAP Ack or CHAP Success": standard(a::REPLY_MESSAGE);
     Action::Session(SessionAttribute::MsChapSuccess), "the authenticator response, which MS-CHAPv2 requires":
@@ -98,13 +104,25 @@ pub static TABLE: &[AttributeGroup] = rows! {
     Action::Mppe(MppeAttribute::Key(Up)), "the MPPE key for upstream packets": vsa(MICROSOFT, microsoft::MPPE_RECV_KEY, "MS-MPPE-Recv-Key");
     Action::Session(SessionAttribute::TerminationAction), "a session always ends at its timeout; a request to reauthenticate is reported":
         standard(a::TERMINATION_ACTION);
-    Action::Session(SessionAttribute::SessionTimeout), "maximum session time in seconds":
+    Action::Stored(&StoredValue {
+        field: F::Timeout(|grant| grant.session_timeout_s.get_or_insert_default()),
+        is_changeable: true, restricts: true, since: MINIMUM_VERSION,
+    }), "maximum session time in seconds":
         standard(a::SESSION_TIMEOUT), vsa(ASCEND, 194, "Ascend-Maximum-Time"), vsa(CISCO, 194, "Cisco-Maximum-Time"),
         unassigned(194, "X-Ascend-Maximum-Time");
-    Action::Session(SessionAttribute::Expiry), "date and time at which the session ends": vsa(WISPR, 9, "WISPr-Session-Terminate-Time");
-    Action::Session(SessionAttribute::IdleTimeout), "maximum time without traffic in seconds":
+    Action::Stored(&StoredValue {
+        field: F::Deadline(|grant| &mut grant.expires_unix_s),
+        is_changeable: true, restricts: true, since: MINIMUM_VERSION,
+    }), "date and time at which the session ends": vsa(WISPR, 9, "WISPr-Session-Terminate-Time");
+    Action::Stored(&StoredValue {
+        field: F::Timeout(|grant| grant.idle_timeout_s.get_or_insert_default()),
+        is_changeable: true, restricts: true, since: MINIMUM_VERSION,
+    }), "maximum time without traffic in seconds":
         standard(a::IDLE_TIMEOUT), vsa(ASCEND, 244, "Ascend-Idle-Limit"), vsa(CISCO, 244, "Cisco-Idle-Limit");
-    Action::Session(SessionAttribute::InterimInterval), "seconds between Interim-Updates, at least 60": standard(a::ACCT_INTERIM_INTERVAL);
+    Action::Stored(&StoredValue {
+        field: F::Interval(|grant| grant.interim_interval_s.get_or_insert_default()),
+        is_changeable: true, restricts: false, since: MINIMUM_VERSION,
+    }), "seconds between Interim-Updates, at least 60": standard(a::ACCT_INTERIM_INTERVAL);
 
     Action::Quota(Q::Octets(Some(Up))), "upload quota in bytes":
         vsa(MIKROTIK, 1, "Mikrotik-Recv-Limit"), vsa(CHILLISPOT, 1, "ChilliSpot-Max-Input-Octets");
@@ -243,7 +261,7 @@ pub static TABLE: &[AttributeGroup] = rows! {
         vsa(ERX, 64, "ERX-Tunnel-Group"), vsa(ERX, 91, "ERX-Tunnel-Switch-Profile"), vsa(NOKIA, 46, "Alc-Tunnel-Group"),
         vsa(HUAWEI, 96, "Huawei-Tunnel-Group-Name"), vsa(ASCEND, 129, "Ascend-Primary-Home-Agent"),
         vsa(REDBACK, 15, "Tunnel-Domain"), vsa(REDBACK, 29, "Tunnel-Group"),
-        vsa(MPD, 18, "mpd-action");
+        vsa(MPD, 18, "mpd-action"), pair("vpdn:vpdn-group");
 
     Action::Unsupported(U::Vrf), "Holdfast selects a VRF only by its name":
         pair("ip:vpn-id"), vsa(ERX, 25, "ERX-Redirect-VR-Name"), vsa(NOKIA, 17, "Alc-Retail-Serv-Id"),

@@ -16,7 +16,7 @@ use holdfast_lns::reason;
 use holdfast_lns::rows::ethernet::static_tunnel;
 use holdfast_lns::rows::ipsec::store_mode;
 use holdfast_lns::switching::relayed_avps;
-use holdfast_lns::tunnel::{first_row, store_dialled_endpoint};
+use holdfast_lns::tunnel::first_row;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::v3::Transport;
@@ -136,7 +136,7 @@ fn open(
     let ends = tunnel_addresses(&config, target.source, address, transport);
     let offer = target.v3.map(|(offer, _)| (l2tpv3_settings::new_local_params(shard, &config), offer));
     let mut row = first_row(now, settings, local, &target.name, ends, offer);
-    store_dialled_endpoint(&mut row, &target.endpoint);
+    row.dialled_endpoint = target.endpoint.to_string();
     store_mode(&mut row, mode);
     create(shared, local, row);
 }

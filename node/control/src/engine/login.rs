@@ -3,7 +3,6 @@
 pub(super) mod authentication;
 pub(crate) mod authorization;
 pub(super) mod duplicate_logins;
-pub(super) mod extensions;
 pub(super) mod failed_logins;
 pub mod ignored_attribute_log;
 pub(crate) mod ipv6_prefixes;

@@ -286,8 +286,8 @@ mod tests {
         assert!(!is_negotiating(&row));
         row.set_state(SessionState::Connected);
         assert!(is_negotiating(&row));
-        let ncps = vec![NcpRow { open: true, ..NcpRow::default() }];
-        row.ppp = Some(PppRow { ncps, ..PppRow::default() });
+        let ipcp = Some(Box::new(NcpRow { open: true, ..NcpRow::default() }));
+        row.ppp = Some(PppRow { ipcp, ..PppRow::default() });
         assert!(!is_negotiating(&row));
     }
 }

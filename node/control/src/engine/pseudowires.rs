@@ -192,12 +192,12 @@ fn reconcile_command(
     let Some(wire) = wire else {
         return clear(Why::Operator, "the [[pseudowire]] was removed from the configuration");
     };
-    let (stored, requested) = (facts.row.ethernet()?, facts.row.pseudowire()?);
+    let (stored, requested) = (facts.row.ethernet.as_deref()?, facts.row.pseudowire.as_deref()?);
     let wanted = circuit(shared, config, wire);
     let is_same = can_carry(config, &carrier, wire)
         && (!stored.is_dialled || matches_dial_settings(&carrier, wire))
-        && facts.row.ppp.as_ref()?.identity.as_ref()?.server_group == wanted.accounting
-        && ethernet::attachment(&stored) == wire.attachment()
+        && facts.row.grant.identity.server_group == wanted.accounting
+        && ethernet::attachment(stored) == wire.attachment()
         && requested.kind == u32::from(wanted.wire.kind)
         && (wire.is_static() || requested.remote_end_id.is_empty() || wire.has_id(&requested.remote_end_id));
     if !is_same {

@@ -341,14 +341,14 @@ impl SessionEngine {
         let other_packets = totals.sent_packets + self.packets_elsewhere(row);
         let packets = (totals.received_packets, other_packets);
         let seen = std::mem::replace(&mut self.data_packets_seen, packets);
-        let is_busy_elsewhere = row.ppp.as_ref().is_some_and(|ppp| ppp.idle_timeout > 0)
+        let is_busy_elsewhere = row.grant.idle_timeout_s() > 0
             && self.other_lines.poll_traffic(&self.shard.shared, (self.tunnel, self.id));
         (seen.0 != packets.0, seen != packets || is_busy_elsewhere)
     }
 
     /// The data packets that other nodes have reported for this session. Zero unless the session has an idle timeout.
     fn packets_elsewhere(&self, row: &SessionRow) -> u64 {
-        let limited = row.ppp.as_ref().is_some_and(|ppp| ppp.idle_timeout > 0);
+        let limited = row.grant.idle_timeout_s() > 0;
         let members = self.shard.shared.cluster.as_ref().filter(|_| limited);
         members.map_or(0, |members| {
             let reported = members.traffic_elsewhere(&row.acct_session_id);

@@ -29,19 +29,13 @@ pub fn send(shared: &ControlPlaneState, command: &RemoteSessionCommand) {
 /// Returns whether the command has completed or become impossible, according to this node's table. `None`
 /// means that it is pending.
 pub fn outcome(shared: &ControlPlaneState, command: &RemoteSessionCommand) -> Option<RemoteCommandOutcome> {
-    let stored = command.ids().and_then(|ids| shared.directory.quotas().get(ids));
     // A change applies to the session's own service, which the quota policy may hide.
-    let row = row(shared, command).map(|row| match stored.as_deref() {
-        None => row,
-        stored => Arc::new(quota::unthrottled(Arc::unwrap_or_clone(row), stored)),
-    });
-    let outcome = command.outcome(row.as_deref());
-    // If the row records the request's ID, the quota and the expiry date were committed with it and need no check.
+    let row = row(shared, command).map(|row| quota::unthrottled(Arc::unwrap_or_clone(row)));
+    // If the row records the request's ID, the quota was committed with it and needs no check.
     let limits = command.change.quota.filter(|_| command.change.request.is_none());
-    let lacks_quota = limits.is_some_and(|limits| !limits.are_in(stored.as_deref()));
-    let date = command.change.expires_unix_s.filter(|_| command.change.request.is_none());
-    let lacks_date = date.is_some() && date != command.ids().and_then(|ids| shared.directory.expiry(ids));
-    outcome.filter(|outcome| *outcome != RemoteCommandOutcome::Done || !(lacks_date || lacks_quota))
+    let has_quota =
+        limits.is_none_or(|limits| limits.are_in(row.as_ref().and_then(|row| row.grant.quota.as_deref())));
+    command.outcome(row.as_ref()).filter(|outcome| *outcome != RemoteCommandOutcome::Done || has_quota)
 }
 
 /// Executes the command if this node owns the session.

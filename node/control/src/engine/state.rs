@@ -16,7 +16,7 @@ use holdfast_aaa::{
     AttributeCounts, Filters, LocalUsers, Policies, Pools, PrefixAllocator, UnknownPolicyCounts,
 };
 use holdfast_api::{PoolStatus, PrefixPoolStatus};
-use holdfast_cluster::limits::{SESSIONS_MAX, outbox_max};
+use holdfast_cluster::limits::{OUTBOX_MAX, SESSIONS_MAX};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{Generation, Table};
 use holdfast_config::Config;
@@ -315,7 +315,7 @@ impl ControlPlaneState {
             (Limit::LinesPerAddress, holdfast_cluster::limits::LINES_PER_ADDRESS_MAX),
             (Limit::TableEntries, SESSIONS_MAX),
             (Limit::TunnelIds, u16::MAX.into()),
-            (Limit::AccountingOutbox, outbox_max(self.table.published().version())),
+            (Limit::AccountingOutbox, OUTBOX_MAX),
             (Limit::SessionsPerTunnel, l2tp.max_sessions_per_tunnel),
             (Limit::ControlSendQueue, holdfast_protocol::SEND_QUEUE_MESSAGES),
         ];

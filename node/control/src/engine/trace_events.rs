@@ -15,7 +15,6 @@ use holdfast_lns::session::{AuthorizedLogin, LoginDenial, Session};
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::table::forwarding::address;
 
 use super::ControlPlaneState;
 
@@ -44,7 +43,7 @@ impl SessionEvent<'_> {
     /// The event for an accepted or rejected login.
     pub(crate) fn decided(decision: &Result<AuthorizedLogin, LoginDenial>) -> Self {
         Self::Words(match decision {
-            Ok(grant) if let Some(mark) = &grant.profile.unverified => {
+            Ok(grant) if let Some(mark) = &grant.profile.grant.unverified => {
                 let cause = disconnect_reasons::cause(mark.why(), &mark.detail);
                 format!("unverified session ({cause}): {}", describe_grant(grant))
             }
@@ -58,7 +57,7 @@ fn describe_grant(grant: &AuthorizedLogin) -> String {
     let networks = [grant.link_prefix, grant.delegated_prefix].into_iter().flatten();
     let address = grant.address.map(|address| address.to_string());
     let mut what: Vec<String> = address.into_iter().chain(networks.map(|net| net.to_string())).collect();
-    let policy = &grant.profile.service.policy;
+    let policy = &grant.profile.grant.service.policy;
     what.extend((!policy.is_empty()).then(|| format!("policy {policy}")));
     what.join(", ")
 }
@@ -248,7 +247,7 @@ fn subscriber(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) ->
         site: SessionKind::of(row).site_name().to_owned(),
         user: row.user().unwrap_or_default().to_vec(),
         calling_number: row.calling_number.clone(),
-        address: address(row).map(IpAddr::V4),
+        address: row.grant.ipv4_address().map(IpAddr::V4),
         prefixes: prefixes_of_row(row),
         vrf: row.id().map(|session| shared.directory.vrfs().name((tunnel, session))).unwrap_or_default(),
         ..subject(shared, tunnel)

@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::commands::{self, ChangeTunnel, ExtensionChange, RemoveTunnel};
+use holdfast_cluster::commands::{self, ChangeTunnel, RemoveTunnel};
 use holdfast_cluster::records::{Caller, NasAttributes, Reason, TunnelState, Why};
 use holdfast_cluster::{Generation, Initiator, Refusal};
 use holdfast_dataplane::SharedTunnelState;
@@ -293,7 +293,6 @@ impl TunnelEngine {
             }
             core.hold_calls(holds_calls);
             core.set_admission(overload::admission(&self.shard));
-            core.list_unanswered_calls_in_row(now);
             core.set_nas_attributes(self.nas_attributes());
             core.set_max_sessions(max_sessions);
             core.set_table_took(self.shard.commit_time.get());
@@ -354,7 +353,6 @@ impl TunnelEngine {
         let is_recovered = self.shard.shared.table.published().is_recovered();
         self.run(|core, now| {
             core.set_doubt(doubt);
-            core.count_gap_copies_in_row(now);
             if is_recovered {
                 core.catch_up(now, datagram);
             }
@@ -377,7 +375,7 @@ impl TunnelEngine {
                 self.shard.shared.metrics.count(Counter::SetupStale)
             }
             Command::Transmit(datagram) => self.transmit(datagram),
-            Command::Propose(change, extensions) => self.propose(Arc::unwrap_or_clone(change), extensions),
+            Command::Propose(change) => self.propose(Arc::unwrap_or_clone(change)),
             Command::ProposeRemoval => self.propose_removal(),
             Command::StartSession { session, row, proxy } => {
                 let begins = !self.negotiating.remove(&session);
@@ -445,13 +443,13 @@ impl TunnelEngine {
         });
     }
 
-    fn propose(&self, mut change: ChangeTunnel, extensions: Vec<ExtensionChange>) {
+    fn propose(&self, mut change: ChangeTunnel) {
         if is_planted(Bug::NrNotReplicated) {
             change.received = None;
         }
         let (generation, revision) = (Generation::new(change.generation), change.revision);
         let reply = ProposalReplyTarget::Change { tunnel: self.id, generation, revision };
-        let command = commands::Command::from(change).with_extensions(extensions);
+        let command = commands::Command::from(change);
         self.shard.shared.table.queue_proposal(reply, command);
         self.shard.proposals.update(|count| count + 1);
         if is_planted(Bug::OutputBeforeAcceptance) {
@@ -560,13 +558,15 @@ impl TunnelEngine {
             TunnelCommand::Probe => self.run(|core, now| core.probe(now)),
             TunnelCommand::Abandon => self.run(|core, now| core.abandon(now)),
             TunnelCommand::ClearReplaced(session) => self.clear_replaced(session),
-            TunnelCommand::MarkLines(sessions, silence) => {
-                self.run(|core, now| core.mark_lines(now, &sessions, silence))
-            }
-            TunnelCommand::MarkDelays(sessions, are_unequal) => {
-                let mark = are_unequal.then(holdfast_cluster::records::UnequalDelays::default);
-                self.run(|core, now| core.mark_lines(now, &sessions, mark))
-            }
+            TunnelCommand::MarkLines(sessions, silence) => self.run(|core, now| {
+                core.mark_lines(now, &sessions, |marks| {
+                    marks.silent_since_unix_s =
+                        silence.map(|since| marks.silent_since_unix_s.unwrap_or(since));
+                })
+            }),
+            TunnelCommand::MarkDelays(sessions, are_unequal) => self.run(|core, now| {
+                core.mark_lines(now, &sessions, |marks| marks.has_unequal_delays = are_unequal)
+            }),
             TunnelCommand::BearSession(session) => self.restore_session(session),
             TunnelCommand::GiveUpSession(session) => {
                 self.shard.shared.metrics.count(Counter::PanicLoops);

@@ -91,7 +91,7 @@ pub(super) fn tunnel_info(
         shard: id.shard(shards) as u32,
         ns: row.ns as u16,
         nr: row.nr as u16,
-        peer_window: row.receive_window(),
+        peer_window: row.peer_window as u16,
         unacknowledged: row.unacknowledged.len() as u32,
         age_seconds: now_ms.saturating_sub(row.created_ms) / 1000,
     }

@@ -290,6 +290,7 @@ fn parse_requested_change<'r>(
         policies: &policies,
         settings: &config.aaa.attributes,
         time: shared.engine.wall_time(),
+        table_version: shared.table.published().version(),
     };
     let reading = match request.is_disconnect() {
         true => change::parse_disconnect(&packet, context),
@@ -388,7 +389,7 @@ async fn drop_later_sessions(
 fn age(shared: &NodeHandles, row: &SessionRow) -> Duration {
     let now = shared.engine.now();
     let since_call = Duration::from_millis(now.table_ms.saturating_sub(row.created_ms));
-    let opened = row.ppp.as_ref().filter(|ppp| ppp.opened().is_some());
+    let opened = row.ppp.as_ref().filter(|ppp| ppp.opened.is_some());
     opened.map_or(since_call, |ppp| since_call.max(ppp.lasted(now.elapsed_ms)))
 }
 

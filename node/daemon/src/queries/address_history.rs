@@ -42,7 +42,7 @@ pub(crate) fn find(
         let mut record = CallRecord::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;
         record.vrf = shared.directory.vrfs().name(ids);
-        record.unverified = shared.directory.extension(ids).map(Box::new);
+        record.unverified = shared.directory.granted(ids, |grant| grant.unverified.clone());
         if search.network(&record).is_some() && is_visible(&record) && is_in_vrf(&record) {
             record.lac = shared.directory.tunnel(tunnel).map_or_else(Vec::new, |lac| lac.host_name.to_vec());
             search.add(&record, true);

@@ -49,9 +49,9 @@ pub(super) fn of(shared: &NodeHandles, ids: SessionIds) -> Vec<CustomerLine> {
 pub(super) fn bond_state(shared: &NodeHandles, ids: SessionIds) -> Option<BondState> {
     let line = shared.directory.customer_lines().get(ids)?.clone();
     let is_policed = shared.directory.session(ids.0, ids.1)?.is_policed;
-    Some(match line.state.bond(&line.row, is_policed)? {
+    Some(match holdfast_lns::rows::multi_line::bond(&line.row, is_policed)? {
         Ok(BondMode::Packets) => BondState::Packets,
-        Ok(BondMode::Flows) if line.state.has_unequal_delays => BondState::UnequalDelays,
+        Ok(BondMode::Flows) if line.row.marks.has_unequal_delays => BondState::UnequalDelays,
         Ok(BondMode::Flows) => BondState::Flows,
         Err(BondObstacle::NoRate) => BondState::NoRate,
         Err(BondObstacle::Policed) => BondState::Policed,
@@ -89,7 +89,7 @@ fn describe(
         lac: shared.directory.read_tunnel(ids.0, |lac| names::text(&lac.host_name))?,
         role: match () {
             () if !line.row.is_open() => LineRole::Negotiating,
-            () if line.state.silence.is_some() => LineRole::Silent,
+            () if line.row.marks.silent_since_unix_s.is_some() => LineRole::Silent,
             () if active_for.is_empty() => LineRole::Standby,
             () => LineRole::Active,
         },
@@ -97,6 +97,6 @@ fn describe(
         active_for,
         bond: bond.or_else(|| bond_state(shared, ids)),
         is_sharing: bond.is_some(),
-        silent_seconds: line.state.silence.map(|silence| now_s.saturating_sub(silence.since_unix_s)),
+        silent_seconds: line.row.marks.silent_since_unix_s.map(|since| now_s.saturating_sub(since)),
     })
 }

@@ -10,11 +10,11 @@ use holdfast_protocol::SessionIds;
 
 pub(super) fn report(shared: &NodeHandles, ids: SessionIds, info: &SessionInfo) -> SessionSources {
     let row = shared.directory.session(ids.0, ids.1).map(|entry| entry.row).unwrap_or_default();
-    let Some(service) = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) else {
+    let (service, quota) = (&row.grant.service, &row.grant.quota);
+    if *service == Service::default() {
         return SessionSources::default();
-    };
-    let (config, quota) = (shared.config.load(), shared.directory.quotas().get(ids));
-    let stored = shared.directory.extension(ids).map(service_sources::of_entry).unwrap_or_default();
+    }
+    let (config, stored) = (shared.config.load(), service_sources::of(&row.grant));
     let policy = config.policies.iter().find(|policy| policy.name == service.policy);
     Evidence { service, stored, quota: quota.as_deref(), policy, is_pseudowire: row.is_ethernet() }
         .report(info)

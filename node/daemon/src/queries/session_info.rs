@@ -12,8 +12,8 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::quotas;
 use holdfast_dataplane::rate::{AggregateMembership, Medium, RateLimit};
 use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
+use holdfast_lns::rows::mppe;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_lns::rows::{grant_row, mppe};
 use holdfast_lns::{access_line, rows};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
@@ -41,10 +41,10 @@ pub(crate) fn build(
     let ipv6 = rows::is_ncp_open(row, Ncp::Ipv6cp);
     let prefixes = if ipv6 { prefixes_of_row(row) } else { SessionPrefixes::default() };
     let method = ppp.and_then(|ppp| rows::auth_method(ppp.auth_method)).map(config_method);
-    let service = grant_row::service(ppp.and_then(|ppp| ppp.service.as_ref()));
+    let service = ppp.map(|_| row.grant.service.clone()).unwrap_or_default();
     let line = AccessLineIds::of(row);
     let (speeds, actual) = (access_line::speeds(row), access_line::actual_rates(row));
-    let ([line_up, line_down], limits) = (LineRatePolicy::of(row), forwarding::limits(row));
+    let ([line_up, line_down], limits) = (LineRatePolicy::of(&row.grant), forwarding::limits(row));
     let ip_rate = |limit: Option<RateLimit>, fixed| {
         limit.filter(|_| ppp.is_some()).map_or(fixed, |limit| limit.ip_rate())
     };
@@ -70,7 +70,7 @@ pub(crate) fn build(
         routes: routes.map(|net| net.to_string()).collect(),
         site: SessionKind::of(row).site_name().to_owned(),
         vrf: shared.directory.vrfs().name(ids),
-        unverified: shared.directory.extension(ids).as_ref().map(UnverifiedLogin::of),
+        unverified: row.grant.unverified.as_deref().map(UnverifiedLogin::of),
         diagnosis: None,
         policy: service.policy,
         rate_up_bits_per_second: ip_rate(limits.up, service.rate_up),
@@ -86,7 +86,7 @@ pub(crate) fn build(
         peer_session_id: row.peer_session_id,
         pseudowire: pseudowire_info((tunnel, session), row),
         user: row.user().map_or_else(String::new, names::text),
-        address: ppp.and_then(|_| forwarding::address(row)).map(|address| address.to_string()),
+        address: ppp.and_then(|_| row.grant.ipv4_address()).map(|address| address.to_string()),
         link_prefix: prefixes[0].map(|prefix| prefix.to_string()),
         delegated_prefix: prefixes[1].map(|prefix| prefix.to_string()),
         state: holdfast_runtime::table::indexes::session_counts::state(row).into(),
@@ -95,19 +95,19 @@ pub(crate) fn build(
         acct_session_id: row.acct_session_id.clone(),
         auth_method: method.map_or_else(String::new, |method| method.name().into()),
         mppe: ppp.is_some_and(mppe::is_on),
-        mru: ppp.filter(|_| !row.is_ethernet()).map_or(0, |ppp| rows::link_mtu(Some(ppp), mtu)),
+        mru: ppp.filter(|_| !row.is_ethernet()).map_or(0, |_| rows::link_mtu(row, mtu)),
         tx_bits_per_second: row.tx_speed,
         rx_bits_per_second: row.rx_speed,
         connected_seconds: ppp.map(|ppp| ppp.lasted(elapsed_ms).as_secs()),
-        expires_in_seconds: shared
-            .directory
-            .expiry(ids)
+        expires_in_seconds: row
+            .grant
+            .expires_unix_s
             .map(|date| date.saturating_sub(shared.engine.wall_time().unix_s)),
-        quota: shared
-            .directory
-            .quotas()
-            .get(ids)
-            .map(|it| quota::report(&it, quotas::usage(&shared.engine, ids, row))),
+        quota: row
+            .grant
+            .quota
+            .as_deref()
+            .map(|it| quota::report(it, quotas::usage(&shared.engine, ids, row))),
         onward: SessionKind::of(row).next_lns().map_or_else(String::new, describe_next_lns),
         age_seconds: now_ms.saturating_sub(row.created_ms) / 1000,
         rx_packets: totals.rx_packets,

@@ -140,7 +140,7 @@ fn search_locally(
     let vrfs = Vec::from_iter(found.iter().map(|(ids, _)| shared.directory.vrfs().name(*ids)));
     let current = found.iter().zip(&vrfs).map(|((ids, row), vrf)| {
         let call = SearchableCallFields { vrf, ..search::identity(*ids, row, names) };
-        match shared.directory.extension(*ids) {
+        match row.grant.unverified.as_deref().cloned() {
             _ if is_connecting(row) => MatchedCall::Connecting(call),
             Some(mark) => MatchedCall::Unverified(call, mark),
             None => MatchedCall::Online(call),

@@ -48,8 +48,11 @@ pub(crate) fn update(row: &mut SessionRow, speeds: Speeds) {
         }
     }
     for (number, speed) in [(ACTUAL_RATE_DOWN, speeds.tx), (ACTUAL_RATE_UP, speeds.rx)] {
-        if speed > 0 && speed != u64::from(u32::MAX) && row.line_attribute(number).is_some() {
-            row.set_line_attribute(number as u16, speed.to_be_bytes().to_vec());
+        if speed > 0
+            && speed != u64::from(u32::MAX)
+            && let Some(entry) = row.line.iter_mut().find(|entry| entry.number == number)
+        {
+            entry.value = speed.to_be_bytes().to_vec();
         }
     }
 }

@@ -61,7 +61,7 @@ impl LoginThrottle {
         name: &[u8],
     ) -> (ActiveCallGuard, Duration) {
         // Use only the circuit and remote IDs, because the line's speed varies.
-        let circuit = row.line_attributes().filter(|attribute| attribute.number <= 2);
+        let circuit = row.line.iter().filter(|attribute| attribute.number <= 2);
         let circuit: Vec<&[u8]> = circuit.map(|attribute| &attribute.value[..]).collect();
         self.register_login((lac, &row.calling_number, circuit, name), now)
     }

@@ -65,7 +65,7 @@ impl ExistingPeerTunnel {
 
     /// Creates the entry from a tunnel's row.
     pub fn of_row(tunnel: TunnelId, row: &TunnelRow) -> Self {
-        let sccrq_hash = row.request_hash().unwrap_or(0);
+        let sccrq_hash = (*row.sccrq_hash).try_into().map_or(0, u64::from_be_bytes);
         Self {
             established: row.state() == TunnelState::Established,
             ..Self::claimed(tunnel, sccrq_hash, row.created_ms)

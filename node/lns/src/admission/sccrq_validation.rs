@@ -260,7 +260,7 @@ pub fn first_row(
         profile: candidate.profile.name.clone(),
         ..rows::first_tunnel_row(&connection, now)
     };
-    row.set_request_hash(candidate.hash);
+    row.sccrq_hash = candidate.hash.to_be_bytes().to_vec();
     Ok(row)
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::records::PppRow;
+use holdfast_cluster::records::SessionRow;
 use holdfast_ppp::Seed;
 use ipnet::Ipv6Net;
 
@@ -31,9 +31,9 @@ impl PrefixDelegationClient {
     }
 
     /// Returns a PPP frame for the remote LNS if one is due. The prefix may expire in this call.
-    pub(crate) fn handle_timeout(&mut self, now: Duration, duid: Duid, ppp: &PppRow) -> Option<Vec<u8>> {
+    pub(crate) fn handle_timeout(&mut self, now: Duration, duid: Duid, row: &SessionRow) -> Option<Vec<u8>> {
         let message = self.0.handle_timeout(now, duid)?;
-        Some(frame(&packet::dhcp_to_servers(link_local_address(ppp), &message)))
+        Some(frame(&packet::dhcp_to_servers(link_local_address(row), &message)))
     }
 
     /// See [`Client::prefix`].

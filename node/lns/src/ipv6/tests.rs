@@ -2,7 +2,7 @@ use std::net::Ipv6Addr;
 use std::sync::Arc;
 
 use etherparse::{Icmpv6Type, PacketBuilder};
-use holdfast_cluster::records::{NcpRow, SessionRow};
+use holdfast_cluster::records::{Grant, NcpRow};
 use holdfast_ppp::frame::Frame;
 
 use super::*;
@@ -13,23 +13,26 @@ use crate::session::{Command, Session};
 const SUBSCRIBER: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 9);
 const SECOND: Duration = Duration::from_secs(1);
 
-fn row() -> PppRow {
+fn row() -> SessionRow {
     let net = |text: &str| Some(grant_row::prefix(text.parse().expect("a prefix")));
-    PppRow {
+    let ppp = PppRow {
         local_mru: 1492,
         peer_mru: 1400,
-        ncps: vec![NcpRow {
-            protocol: 0x8057,
+        ipv6cp: Some(Box::new(NcpRow {
             open: true,
             local: vec![0, 0, 0, 0, 0, 0, 0, 1],
             peer: vec![0, 0, 0, 0, 0, 0, 0, 9],
             ..NcpRow::default()
-        }],
+        })),
+        ..PppRow::default()
+    };
+    let grant = Grant {
         link_prefix: net("2001:db8:1::/64"),
         delegated_prefix: net("2001:db8:2::/56"),
         dns6: vec![Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 0x53).octets().to_vec()],
-        ..PppRow::default()
-    }
+        ..Grant::default()
+    };
+    SessionRow { session_id: 5, peer_session_id: 6, ppp: Some(ppp), grant, ..SessionRow::default() }
 }
 
 fn duid() -> Duid {
@@ -72,12 +75,12 @@ fn advertisement_has_our_link_local_source_and_the_session_settings() {
 #[test]
 fn advertised_mtu_and_o_flag_follow_the_session_settings() {
     let mut row = row();
-    row.dns6.clear();
-    row.service = Some(holdfast_cluster::records::Service { mtu: 1300, ..Default::default() });
+    row.grant.dns6.clear();
+    row.grant.service = holdfast_cluster::records::Service { mtu: 1300, ..Default::default() };
     let mut services = Ipv6Services::begin(SECOND, 1);
     let answer = services.handle_timeout(services.poll_timeout(), &row);
     assert_eq!(sent(&answer).4[5], 0x40, "it still has a prefix to delegate");
-    row.delegated_prefix = None;
+    row.grant.delegated_prefix = None;
     let answer = services.handle_timeout(services.poll_timeout(), &row);
     let (.., message) = sent(&answer);
     assert_eq!(message[5], 0);
@@ -124,8 +127,7 @@ fn invalid_packets_are_counted_and_dropped() {
 }
 
 /// Restores a session from its row.
-fn restore_session(row: PppRow, seed: u64) -> Session {
-    let row = SessionRow { session_id: 5, peer_session_id: 6, ppp: Some(row), ..SessionRow::default() };
+fn restore_session(row: SessionRow, seed: u64) -> Session {
     let mut session = Session::restore(now(SECOND), Arc::default(), Arc::new(row), None, seed);
     session.serve_as(duid());
     session
@@ -187,14 +189,13 @@ fn advertisements_resume_after_failover_and_dhcpv6_needs_open_ipv6cp() {
     }
     assert!((6..=19).contains(&advertised), "{advertised}");
     let mut closed = row();
-    closed.ncps[0].open = false;
-    closed.ncps.push(NcpRow {
-        protocol: 0x8021,
+    closed.close(None);
+    closed.ppp.get_or_insert_default().ipcp = Some(Box::new(NcpRow {
         open: true,
         local: vec![100, 64, 0, 1],
         peer: vec![100, 64, 0, 2],
         ..NcpRow::default()
-    });
+    }));
     let mut session = restore_session(closed, 1);
     session.handle_input(now(SECOND), &frame(&dhcp(&[11, 1, 2, 3])));
     assert_eq!(frames(&mut session), Vec::<Vec<u8>>::new());

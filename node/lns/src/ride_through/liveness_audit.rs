@@ -31,7 +31,7 @@ const LEASE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Merges two pending audits into one that covers both periods.
 pub fn merge(one: AuditDue, other: AuditDue) -> AuditDue {
-    AuditDue::new(one.since_ms.min(other.since_ms), one.begun_ms.max(other.begun_ms))
+    AuditDue { since_ms: one.since_ms.min(other.since_ms), begun_ms: one.begun_ms.max(other.begun_ms) }
 }
 
 /// Returns whether a packet received at `last_rx_ms` proves that the session has outlived the outage. The time

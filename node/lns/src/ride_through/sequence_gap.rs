@@ -91,7 +91,12 @@ impl SequenceGapDetector {
     pub(crate) fn count(&self, now: Now, own: Progress) -> Option<GapCopies> {
         self.candidates.iter().max_by_key(|it| it.copies.min(COPIES_MIN - 1)).map(|last| {
             let (ns, copies) = (own.received.wrapping_add(last.ahead), last.copies.min(COPIES_MIN - 1));
-            GapCopies::new(ns, last.nr, copies, now.elapsed_ms_at(last.first_at))
+            GapCopies {
+                ns: ns.into(),
+                nr: last.nr.into(),
+                copies: copies.into(),
+                first_ms: now.elapsed_ms_at(last.first_at),
+            }
         })
     }
 

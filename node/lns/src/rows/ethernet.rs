@@ -1,12 +1,11 @@
 //! Ethernet pseudowires (RFC 4719, RFC 8159) in the rows of the session table.
 //!
 //! Such a session has no PPP and no actor of its own: its tunnel writes its row. The row still has a PPP
-//! part, which holds the name, the rates and the accounting group, so that accounting, counters and the
+//! part with the name, and a grant with the rates and the accounting group, so that accounting, counters and the
 //! history treat it like any session.
 
 use std::net::SocketAddr;
 
-use holdfast_cluster::overloaded::Opened;
 use holdfast_cluster::records::{
     ControlRow, EthernetRow, Identity, PppRow, Service, SessionRow, TunnelRow, TunnelState,
 };
@@ -45,24 +44,22 @@ impl PseudowireSettings {
     /// Writes the settings into a session's row. Values that were fixed when the session began are preserved.
     pub fn write(&self, row: &mut SessionRow) {
         let mut ethernet = self.ethernet.clone();
-        if let Some(known) = row.ethernet() {
+        if let Some(known) = &row.ethernet {
             (ethernet.generation, ethernet.is_dialled) = (known.generation, known.is_dialled);
         }
-        row.set_ethernet(&ethernet);
         if ethernet.static_id.is_some() {
             crate::rows::v3::store_pseudowire(row, &self.wire);
         }
-        let ppp = row.ppp.get_or_insert_with(|| PppRow {
-            user: display_name(&ethernet.name).into_bytes(),
+        if row.ppp.is_none() {
+            row.ppp = Some(PppRow { user: display_name(&ethernet.name).into_bytes(), ..PppRow::default() });
             // The accounting Stop must go to the same server group as the Start.
-            identity: Some(Identity {
+            row.grant.identity = Identity {
                 accounted_user: ethernet.name.clone().into_bytes(),
                 server_group: self.accounting.clone(),
                 ..Identity::default()
-            }),
-            ..PppRow::default()
-        });
-        ppp.service = Some(self.service.clone());
+            };
+        }
+        (row.ethernet, row.grant.service) = (Some(Box::new(ethernet)), self.service.clone());
     }
 }
 
@@ -86,7 +83,7 @@ pub fn static_tunnel(
     name: &str,
     (local, peer): (Option<SocketAddr>, SocketAddr),
 ) -> TunnelRow {
-    let mut row = TunnelRow {
+    TunnelRow {
         tunnel_id: id.get().into(),
         state: TunnelState::Established.into(),
         created_ms: now.table_ms,
@@ -96,20 +93,18 @@ pub fn static_tunnel(
         peer_tunnel_id: 1,
         profile: format!("{STATIC_PREFIX}{name}"),
         dialled: true,
+        peer_window: 1,
+        v3: Some(Box::new(ControlRow { is_static: true, ..ControlRow::default() })),
         ..TunnelRow::default()
-    };
-    row.set_receive_window(1);
-    row.set_control(Some(ControlRow { is_static: true, ..ControlRow::default() }));
-    row
+    }
 }
 
 /// Whether a tunnel has no control connection.
 pub fn is_static(row: &TunnelRow) -> bool {
-    row.control().is_some_and(|control| control.is_static)
+    row.v3.as_ref().is_some_and(|control| control.is_static)
 }
 
 /// Marks the row of a connected pseudowire as open.
 pub(crate) fn open(now: Now, row: &mut SessionRow) {
-    let ppp = row.ppp.get_or_insert_default();
-    ppp.open_as_ethernet(Opened { table_ms: now.table_ms, elapsed_ms: now.elapsed_ms });
+    row.ppp = Some(super::passing_frames(row.ppp.take().unwrap_or_default().user, now));
 }

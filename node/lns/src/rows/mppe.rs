@@ -2,8 +2,7 @@
 
 mod key_desync;
 
-use holdfast_cluster::overloaded::MppeKeys;
-use holdfast_cluster::records::PppRow;
+use holdfast_cluster::records::{MppeKeys, PppRow};
 use holdfast_dataplane::mppe::{KeyChain, KeyCheckpoint, OVERHEAD};
 use holdfast_ppp::Direction;
 use holdfast_protocol::avp::DisconnectCause;
@@ -26,7 +25,7 @@ pub fn lacks_keys(profile: &SubscriberProfile) -> bool {
 
 /// Whether the session has negotiated MPPE.
 pub fn is_on(ppp: &PppRow) -> bool {
-    ppp.has_mppe()
+    ppp.mppe.is_some()
 }
 
 /// The bytes that MPPE adds to each packet of this session.
@@ -39,15 +38,16 @@ pub fn overhead(ppp: &PppRow) -> u16 {
 /// # Panics
 /// If the keys are undecodable. Continuing without them would send clear text.
 pub fn checkpoint(ppp: &PppRow) -> Option<KeyCheckpoint> {
-    let keys = ppp.mppe_keys().expect("a session with undecodable keys is not served")?;
-    let chain = |bytes| KeyChain::from_bytes(bytes).expect("a chain has 40 bytes");
+    let keys = ppp.mppe.as_ref()?;
+    let chain =
+        |bytes: &[u8]| KeyChain::from_bytes(bytes).expect("a session with undecodable keys is not served");
     Some(KeyCheckpoint { send: chain(&keys.send), receive: chain(&keys.receive) })
 }
 
 /// Replaces the stored state.
 pub fn store(ppp: &mut PppRow, checkpoint: &KeyCheckpoint) {
-    let bytes = |chain: &KeyChain| chain.to_bytes().try_into().expect("a chain has 40 bytes");
-    ppp.set_mppe_keys(&MppeKeys { send: bytes(&checkpoint.send), receive: bytes(&checkpoint.receive) });
+    ppp.mppe =
+        Some(Box::new(MppeKeys { send: checkpoint.send.to_bytes(), receive: checkpoint.receive.to_bytes() }));
 }
 
 /// Returns the disconnect cause for the LAC if the peer refuses required encryption (RFC 3145 §3.1).
@@ -71,7 +71,7 @@ mod tests {
         assert_eq!(checkpoint(&ppp), None);
         store(&mut ppp, &KeyCheckpoint::new(&[1; 16], &[2; 16]));
         store(&mut ppp, &stored);
-        assert_eq!((checkpoint(&ppp), ppp.ncps.len(), ppp.is_open()), (Some(stored), 1, false));
+        assert_eq!((checkpoint(&ppp), ppp.is_open()), (Some(stored), false));
         let shown = format!("{ppp:?}");
         assert!(!shown.contains("201") && !shown.contains("202"), "{shown}");
     }

@@ -1,7 +1,6 @@
 //! The stored state of a session that is one of a customer's lines, and the line's resulting preference.
 
-use holdfast_cluster::extensions::Extensions;
-use holdfast_cluster::records::{MultiLine, SessionRow, Silence, UnequalDelays};
+use holdfast_cluster::records::{MultiLine, SessionRow};
 use holdfast_dataplane::bond::BondMode;
 
 use crate::bonding::BondObstacle;
@@ -20,16 +19,6 @@ pub struct LineSettings {
     pub bond: Option<BondMode>,
     /// The line group, which joins lines with different user names.
     pub group: Option<String>,
-    /// What the session table stores. It is derived from the other fields when the login is granted.
-    pub granted: Option<Box<MultiLine>>,
-}
-
-/// The extensions of a session that decide whether it gets the traffic for a network that other sessions have too.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LineState {
-    pub multi_line: Option<Box<MultiLine>>,
-    pub silence: Option<Silence>,
-    pub has_unequal_delays: bool,
 }
 
 /// Turns the configured metric of a session's network into the one that the forwarding tables and the announcements
@@ -45,31 +34,21 @@ pub fn configured_bond(line: &MultiLine) -> Option<BondMode> {
     line.is_bonded.then_some(if line.keeps_flows_whole { BondMode::Flows } else { BondMode::Packets })
 }
 
-impl LineState {
-    pub fn of(list: &Extensions) -> Self {
-        Self {
-            multi_line: list.get().map(Box::new),
-            silence: list.get(),
-            has_unequal_delays: list.get::<UnequalDelays>().is_some(),
-        }
-    }
-
-    /// How the line is bonded now, or why it is not. `None` if it is not open, or is not meant to be bonded.
-    pub fn bond(&self, row: &SessionRow, is_policed: bool) -> Option<Result<BondMode, BondObstacle>> {
-        let mode = configured_bond(self.multi_line.as_deref()?).filter(|_| row.is_open())?;
-        let mode = if self.has_unequal_delays { BondMode::Flows } else { mode };
-        Some(BondObstacle::of(row, is_policed).map_or(Ok(mode), Err))
-    }
-
-    pub fn preference(&self) -> LinePreference {
-        LinePreference {
-            metric: self.multi_line.as_ref().map_or(0, |line| line.metric),
-            is_silent: self.silence.is_some(),
-        }
-    }
+/// How the line is bonded now, or why it is not. `None` if it is not open, or is not meant to be bonded.
+pub fn bond(row: &SessionRow, is_policed: bool) -> Option<Result<BondMode, BondObstacle>> {
+    let mode = configured_bond(row.grant.multi_line.as_deref()?).filter(|_| row.is_open())?;
+    let mode = if row.marks.has_unequal_delays { BondMode::Flows } else { mode };
+    Some(BondObstacle::of(row, is_policed).map_or(Ok(mode), Err))
 }
 
 impl LinePreference {
+    pub fn of(row: &SessionRow) -> Self {
+        Self {
+            metric: row.grant.multi_line.as_ref().map_or(0, |line| line.metric),
+            is_silent: row.marks.silent_since_unix_s.is_some(),
+        }
+    }
+
     /// A silent line loses against every other open one, and a line that is renegotiating loses against those.
     pub fn effective_metric(self, configured: u32, is_open: bool) -> u32 {
         let penalty = match (is_open, self.is_silent) {

@@ -104,10 +104,9 @@ pub fn is_throttled(quota: &Quota) -> bool {
 }
 
 /// Returns the row as it would be without the quota policy.
-pub fn unthrottled(mut row: SessionRow, quota: Option<&Quota>) -> SessionRow {
-    if let (Some(ppp), Some(mut own)) = (&mut row.ppp, quota.and_then(|quota| quota.unthrottled.clone())) {
-        own.rules = ppp.service.take().unwrap_or_default().rules;
-        ppp.service = (own != Service::default()).then_some(own);
+pub fn unthrottled(mut row: SessionRow) -> SessionRow {
+    if let Some(own) = row.grant.quota.as_ref().and_then(|quota| quota.unthrottled.clone()) {
+        row.grant.service = Service { rules: row.grant.service.rules, ..own };
     }
     row
 }
@@ -118,25 +117,27 @@ pub fn unthrottled(mut row: SessionRow, quota: Option<&Quota>) -> SessionRow {
 /// Returns `None` if [`SessionSettingsChange::applied`] does.
 pub fn apply(
     change: &SessionSettingsChange,
-    (row, current): (SessionRow, Option<&Quota>),
+    row: SessionRow,
     usage: Usage,
     policy: Option<&Service>,
-) -> Option<(SessionRow, Option<Quota>)> {
-    let mut row = change.applied(unthrottled(row, current))?;
-    let limits = change.quota.unwrap_or_default();
+) -> Option<SessionRow> {
+    let mut row = change.applied(unthrottled(row))?;
+    let (limits, current) = (change.quota.unwrap_or_default(), row.grant.quota.take());
+    let current = current.as_deref();
     let mut changed = limits.applied(current);
     if let Some(quota) = &mut changed {
         // A new owner may know of less traffic than the one that throttled the session.
         let stays_throttled = quota.unthrottled.take().is_some() && limits.are_in(current);
         quota.policy.clear();
         if let Some(policy) = policy.filter(|_| stays_throttled || used_up(quota, usage).is_some()) {
-            let service = row.ppp.as_mut()?.service.get_or_insert_default();
+            let service = &mut row.grant.service;
             quota.unthrottled = Some(Service { rules: Vec::new(), ..service.clone() });
             quota.policy.clone_from(&policy.policy);
             throttle(service, policy);
         }
     }
-    Some((row, changed))
+    row.grant.quota = changed.map(Box::new);
+    Some(row)
 }
 
 /// Only adds restrictions, so that using up a quota neither speeds up a line nor opens a walled garden.

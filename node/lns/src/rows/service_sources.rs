@@ -1,13 +1,13 @@
 //! Where a session's rates and named filters come from, for `holdfast why`.
 //!
 //! The row has only the resulting values and the name of the first policy. The sources cannot be derived from it once
-//! a second policy, a CoA-Request or a reload is involved, so they are stored beside it.
+//! a second policy, a CoA-Request or a reload is involved, so they are stored too.
 
-use holdfast_cluster::records::{ServiceSource, ServiceSources, SessionRow};
+use holdfast_cluster::records::{Grant, ServiceSource};
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of stored sources: the four rates, and as many filters as a policy may have. With the longest names,
-/// they still leave room for a session's other extensions. `why` shows further filters without their source.
+/// they still leave room for the rest of the row. `why` shows further filters without their source.
 const SOURCES_MAX: usize = 20;
 
 /// A value that restricts a session.
@@ -44,27 +44,27 @@ pub struct Source {
     pub policy: String,
 }
 
-/// Returns the entry for `row`, without the sources of filters that it no longer has.
-pub(crate) fn to_entry_for(mut sources: Vec<Source>, row: &SessionRow) -> Option<ServiceSources> {
-    let filters = &row.ppp.as_ref()?.service.as_ref()?.filters;
+/// Adds `new` sources, which replace those of the same settings, and drops the sources of filters that are gone.
+pub(crate) fn update(grant: &mut Grant, new: &[Source]) {
+    let mut sources = [new, &of(grant)].concat();
     sources.retain(|source| match &source.setting {
-        Setting::Filter(name) => filters.iter().any(|with_suffix| with_suffix.starts_with(name)),
-        _ => true,
+        Setting::Filter(name) => {
+            grant.service.filters.iter().any(|with_suffix| with_suffix.starts_with(name))
+        }
+        _ => grant.service != Default::default(),
     });
-    to_entry(sources)
+    store(grant, sources);
 }
 
-/// Returns the entry with the first of the `sources` of each setting.
-pub fn to_entry(mut sources: Vec<Source>) -> Option<ServiceSources> {
+/// Stores the first of the `sources` of each setting.
+pub fn store(grant: &mut Grant, mut sources: Vec<Source>) {
     sources.sort_by(|a, b| a.setting.cmp(&b.setting));
     sources.dedup_by(|a, b| a.setting == b.setting);
-    (!sources.is_empty())
-        .then(|| ServiceSources::new(sources.into_iter().take(SOURCES_MAX).map(encode).collect()))
+    grant.sources = sources.into_iter().take(SOURCES_MAX).map(encode).collect();
 }
 
-/// Returns the sources in a stored entry.
-pub fn of_entry(entry: ServiceSources) -> Vec<Source> {
-    entry.sources.into_iter().filter_map(decode).collect()
+pub fn of(grant: &Grant) -> Vec<Source> {
+    grant.sources.iter().cloned().filter_map(decode).collect()
 }
 
 fn encode(Source { setting, origin, policy }: Source) -> ServiceSource {
@@ -75,7 +75,7 @@ fn encode(Source { setting, origin, policy }: Source) -> ServiceSource {
         Setting::LinePercentDown => (4, String::new()),
         Setting::Filter(name) => (5, name),
     };
-    ServiceSource::new(setting, filter, origin as u32, policy)
+    ServiceSource { setting, filter, origin: origin as u32, policy }
 }
 
 fn decode(stored: ServiceSource) -> Option<Source> {

@@ -18,8 +18,7 @@
 //! then on.
 //!
 //! Match these enums without wildcards, or use a method here that does, so that a new kind fails to compile
-//! wherever it needs a decision. They are not in `cluster` because that library may not add variants to its
-//! enums.
+//! wherever it needs a decision.
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{Caller, NextLnsRow, SessionRow, Site};
@@ -150,7 +149,7 @@ impl L2tpCall {
     /// Decodes a row.
     pub fn of(row: &SessionRow) -> Self {
         let (initiator, role) = match SessionKind::of(row) {
-            SessionKind::Ethernet if row.ethernet().is_some_and(|circuit| circuit.is_dialled) => {
+            SessionKind::Ethernet if row.ethernet.as_ref().is_some_and(|circuit| circuit.is_dialled) => {
                 (Initiator::Local, CallRole::Lac)
             }
             SessionKind::Terminated
@@ -202,7 +201,7 @@ mod tests {
         let (received, placed) = ((Initiator::Peer, CallRole::Lns), (Initiator::Local, CallRole::Lac));
         for (row, call, ppp_role) in [
             (row(None, None, None), received, PppRole::Server),
-            (row(None, None, Some(NextLnsRow::default())), received, PppRole::Relay),
+            (row(None, None, Some(Box::default())), received, PppRole::Relay),
             (row(None, Some(Caller::default()), None), placed, PppRole::Relay),
             (row(Some(Box::default()), None, None), placed, PppRole::Client),
         ] {

@@ -11,17 +11,12 @@ use crate::terminate_cause;
 /// Marks the session's network protocols as closed. `ending` is the cause if the session is terminating, or
 /// `None` if PPP is only renegotiating. In both cases, the row keeps the user name and the addresses.
 pub fn mark_not_open(row: &mut SessionRow, ending: Option<Cause>) {
-    let Some(ppp) = &mut row.ppp else { return };
-    ppp.close_protocols();
-    if let Some(cause) = ending {
-        let (_, terminate_cause) = crate::rows::cdn(cause);
-        ppp.set_terminate_cause(terminate_cause);
-    }
+    row.close(ending.map(|cause| crate::rows::cdn(cause).1));
 }
 
 /// The Acct-Terminate-Cause of a session that is being ended.
 pub fn terminate_cause(row: &SessionRow) -> Option<u32> {
-    row.ppp.as_ref()?.terminate_cause()
+    row.ppp.as_ref()?.ending_cause
 }
 
 /// Converts the row's Acct-Terminate-Cause back to a PPP disconnect cause. Details, such as which protocol
@@ -47,8 +42,8 @@ mod tests {
     use super::*;
 
     fn open() -> SessionRow {
-        let ncp = NcpRow { protocol: Ncp::Ipcp.protocol().into(), open: true, ..NcpRow::default() };
-        let ppp = PppRow { ncps: vec![ncp], ..PppRow::default() };
+        let ncp = NcpRow { open: true, ..NcpRow::default() };
+        let ppp = PppRow { ipcp: Some(Box::new(ncp)), ..PppRow::default() };
         SessionRow { ppp: Some(ppp), ..SessionRow::default() }
     }
 

@@ -12,7 +12,7 @@ pub use session_parameters::{CookieLength, DialSettings, mirror, remote_end_id, 
 
 /// The state of a tunnel's control connection, if it uses L2TPv3.
 pub fn control(row: &TunnelRow) -> Option<Control> {
-    let stored = row.control()?;
+    let stored = row.v3.as_deref()?.clone();
     Some(Control {
         router_id: stored.router_id,
         id_suffix: stored.id_suffix as u16,
@@ -55,7 +55,7 @@ pub fn pseudowire(row: &SessionRow) -> Option<Pseudowire> {
             sequencing: row.sequencing,
         }
     };
-    let stored = row.pseudowire()?;
+    let stored = row.pseudowire.as_deref()?.clone();
     Some(Pseudowire {
         kind: stored.kind as u16,
         peer_id: row.peer_session_id,
@@ -83,7 +83,7 @@ pub(crate) fn store_pseudowire(row: &mut SessionRow, wire: &Pseudowire) {
         send: format(&wire.send),
         receive: format(&wire.receive),
     };
-    row.set_pseudowire(&stored);
+    row.pseudowire = Some(Box::new(stored));
     row.peer_session_id = wire.peer_id;
     row.sequencing_required = wire.send.sequencing;
 }

@@ -1,4 +1,4 @@
-//! The VRF that a login asks for, and the one that it gets.
+//! The VRF that a login asks for.
 
 use holdfast_cluster::records::Vrf;
 use holdfast_dataplane::vrf::VrfId;
@@ -12,15 +12,6 @@ pub struct VrfSettings {
     pub of_default_policy: Option<String>,
     /// The names inside the subscriber's routes, and that from `[aaa] unknown_policy`. They must be the session's VRF.
     pub of_routes: Vec<String>,
-    /// What the session table stores. It is derived from the other fields, and is `None` for the default VRF.
-    pub granted: Option<Box<Vrf>>,
-}
-
-impl VrfSettings {
-    /// The ID of the granted VRF.
-    pub fn id(&self) -> VrfId {
-        self.granted.as_deref().map_or(VrfId::DEFAULT, id)
-    }
 }
 
 /// The ID of a stored VRF, whose range the session table has checked.

@@ -127,7 +127,7 @@ impl Session {
 
     /// Returns whether the link's MTU is large enough for IPv6, and reports it if not.
     pub(super) fn check_ipv6_mtu(&mut self, grant: &AuthorizedLogin) -> bool {
-        let held = Some(grant.profile.service.mtu).filter(|mtu| *mtu > 0);
+        let held = u16::try_from(grant.profile.grant.service.mtu).ok().filter(|mtu| *mtu > 0);
         let overhead = match grant.profile.mppe.unwrap_or_default() {
             Mode::Off => 0,
             _ => holdfast_dataplane::mppe::OVERHEAD,

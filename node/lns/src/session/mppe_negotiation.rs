@@ -45,7 +45,7 @@ impl Session {
         if in_flight.count() >= CHECKPOINTS_IN_FLIGHT_MAX {
             return;
         }
-        let mut row = self.latest_row();
+        let mut row = self.latest().clone();
         let Some(ppp) = &mut row.ppp else { return };
         if let Some(after) = mppe::checkpoint(ppp).and_then(|stored| stored.after(request)) {
             mppe::store(ppp, &after);

@@ -72,11 +72,11 @@ impl Session {
     }
 
     pub(super) fn delegation_timeout(&mut self, now: Now) {
-        let (Some(delegation), Some(ppp)) = (&mut self.delegation, &self.row.ppp) else {
+        let Some(delegation) = &mut self.delegation else {
             return;
         };
         let before = delegation.prefix();
-        let frame = delegation.handle_timeout(now.monotonic, self.duid, ppp);
+        let frame = delegation.handle_timeout(now.monotonic, self.duid, &self.row);
         let is_lost = delegation.prefix() != before;
         self.commands.extend(frame.map(Command::SendFrame));
         if is_lost {
@@ -86,7 +86,7 @@ impl Session {
 
     fn store_delegated_prefix(&mut self) {
         let prefix = self.delegation.as_ref().and_then(|delegation| delegation.prefix());
-        let mut row = self.latest_row();
+        let mut row = self.latest().clone();
         if let Some(site) = &mut row.site {
             site.delegated = prefix.map(|prefix| grant_row::prefix(prefix.into()));
             self.propose_row(ProposalOrigin::Change, row);

@@ -1,4 +1,4 @@
-use holdfast_cluster::records::NcpRow;
+use holdfast_cluster::records::{Grant, NcpRow};
 
 use super::*;
 use crate::subscriber_profile::SubscriberProfile;
@@ -14,20 +14,14 @@ fn new_session(seed: u64) -> Session {
 
 /// Restores an open session that sends an LCP echo every 20 s.
 fn open_session() -> Session {
-    let ncp = NcpRow {
-        protocol: 0x8021,
-        open: true,
-        local: vec![100, 64, 0, 1],
-        peer: vec![100, 64, 0, 2],
-        request_hash: vec![0; 8],
-        ..NcpRow::default()
-    };
+    let ncp =
+        NcpRow { open: true, local: vec![100, 64, 0, 1], peer: vec![100, 64, 0, 2], ..NcpRow::default() };
     let ppp = PppRow {
         local_magic: 7,
         peer_magic: 9,
         local_mru: 1492,
         peer_mru: 1492,
-        ncps: vec![ncp],
+        ipcp: Some(Box::new(ncp)),
         ..PppRow::default()
     };
     let row = SessionRow { session_id: 5, peer_session_id: 6, ppp: Some(ppp), ..SessionRow::default() };
@@ -82,16 +76,15 @@ fn change_to_an_open_session_applies_once_the_cluster_accepts_it() {
     proposed_serials(&mut session);
     let change = SessionSettingsChange {
         rate_down: Some(8_000_000),
-        session_timeout_s: Some(60),
+        grant: Grant { session_timeout_s: Some(60), ..Grant::default() },
         ..SessionSettingsChange::default()
     };
     session.change(NOW, &change);
     let serial = proposed_serials(&mut session)[0];
-    assert_eq!(session.row().ppp.as_ref().expect("open").session_timeout, 0, "not yet");
+    assert_eq!(session.row().grant.session_timeout_s, None, "not yet");
     session.handle_accepted(NOW, serial);
-    let ppp = session.row().ppp.as_ref().expect("open");
-    assert!(ppp.is_open());
-    assert_eq!(ppp.service.as_ref().expect("a rate").rate_down, 8_000_000);
+    assert!(session.row().is_open());
+    assert_eq!(session.row().grant.service.rate_down, 8_000_000);
     let ends = session.poll_timeout().expect("a timeout is pending");
     session.handle_timeout(Now { monotonic: NOW.monotonic + Duration::from_secs(60), ..NOW });
     assert!(ends <= NOW.monotonic + Duration::from_secs(60));
@@ -101,7 +94,10 @@ fn change_to_an_open_session_applies_once_the_cluster_accepts_it() {
 #[test]
 fn a_session_that_is_not_open_does_not_change() {
     let mut session = new_session(1);
-    let change = SessionSettingsChange { session_timeout_s: Some(60), ..SessionSettingsChange::default() };
+    let change = SessionSettingsChange {
+        grant: Grant { session_timeout_s: Some(60), ..Grant::default() },
+        ..SessionSettingsChange::default()
+    };
     session.change(NOW, &change);
     assert!(proposed_serials(&mut session).is_empty() && session.proposed.is_empty());
 }
@@ -112,7 +108,7 @@ fn ipv6_needs_an_mtu_of_1280_bytes() {
         let mut session = new_session(1);
         session.set_carried(carried);
         let mut profile = SubscriberProfile::default();
-        profile.service.mtu = held;
+        profile.grant.service.mtu = held;
         let mut grant = AuthorizedLogin {
             profile,
             address: Some([100, 64, 0, 2].into()),

@@ -11,8 +11,7 @@
 mod disconnect_causes;
 mod idle_detection;
 
-use holdfast_cluster::overloaded::Opened;
-use holdfast_cluster::records::{NextLnsRow, PppRow, Quota, SessionRow};
+use holdfast_cluster::records::{Grant, NextLnsRow, SessionRow};
 use holdfast_ppp::{AuthRequest, Credential, Handed};
 use holdfast_protocol::avp::VendorAvp;
 use holdfast_protocol::iana::{VENDOR_ADSL_FORUM, proxy_authen};
@@ -20,9 +19,7 @@ use holdfast_protocol::message::{Iccn, Icrq, Proxy};
 use holdfast_protocol::{Dial, SessionId};
 
 use crate::Now;
-use crate::rows::grant_row::identity_row;
 use crate::session_change::SessionSettingsChange;
-use crate::subscriber_profile::RadiusIdentity;
 pub use disconnect_causes::{cdn_for_lac, describe_tunnel_close, session_end};
 pub use idle_detection::SwitchedTraffic;
 
@@ -50,7 +47,7 @@ pub fn build_outbound_call(
 ) -> Dial {
     let proxy = proxy.filter(|_| told.proxy);
     let text = |text: &[u8]| (told.numbers && !text.is_empty()).then(|| text.to_vec());
-    let line = row.line_attributes().filter(|_| told.line);
+    let line = row.line.iter().filter(|_| told.line);
     let line = line.filter_map(|line| {
         Some(VendorAvp {
             vendor: VENDOR_ADSL_FORUM,
@@ -111,48 +108,19 @@ pub fn switched_row(
     before: &SessionRow,
     next_lns: NextLnsRow,
     user: &[u8],
-    terms: &SwitchedSessionSettings,
+    grant: Grant,
     now: Now,
 ) -> SessionRow {
-    let mut ppp = PppRow {
-        user: user.to_vec(),
-        classes: terms.identity.classes.clone(),
-        identity: identity_row(&terms.identity),
-        interim_interval: terms.interim_interval_s,
-        session_timeout: terms.session_timeout_s,
-        idle_timeout: terms.idle_timeout_s,
-        ..PppRow::default()
-    };
-    ppp.open_as_switched(Opened { table_ms: now.table_ms, elapsed_ms: now.elapsed_ms });
-    SessionRow { next_lns: Some(next_lns), ppp: Some(ppp), ..before.clone() }
-}
-
-/// The accounting, time limits and quota of a switched session.
-#[derive(Clone, Debug, Default)]
-pub struct SwitchedSessionSettings {
-    /// The subscriber's RADIUS identity.
-    pub identity: RadiusIdentity,
-    /// Seconds between interim accounting records, or 0 for the configured interval.
-    pub interim_interval_s: u32,
-    /// Session timeout in seconds, or 0 for none.
-    pub session_timeout_s: u32,
-    /// When the session ends at the latest, in seconds since 1970.
-    pub expires_unix_s: Option<u64>,
-    /// The data volume that the session may use.
-    pub quota: Option<Box<Quota>>,
-    /// Idle timeout in seconds without user data, or 0 for none.
-    pub idle_timeout_s: u32,
+    let ppp = Some(crate::rows::passing_frames(user.to_vec(), now));
+    SessionRow { next_lns: Some(Box::new(next_lns)), ppp, grant, ..before.clone() }
 }
 
 /// Returns whether a change affects only time limits, the quota and accounting. Nothing else can be applied to a
 /// switched session.
 pub fn can_apply(change: &SessionSettingsChange) -> bool {
     let rest = SessionSettingsChange {
-        session_timeout_s: None,
-        expires_unix_s: None,
+        grant: Grant::default(),
         quota: None,
-        idle_timeout_s: None,
-        interim_interval_s: None,
         classes: None,
         request: None,
         ..change.clone()

@@ -1,32 +1,34 @@
-//! Stores which of a tunnel's sessions are lines of a customer with several, and which of them are silent.
+//! Stores which of a customer's lines are silent, or have unequal delays.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use holdfast_cluster::commands::ExtensionChange;
-use holdfast_cluster::extensions::Extension;
 use holdfast_cluster::limits::SESSION_CHANGES_MAX;
+use holdfast_cluster::records::LineMarks;
 use holdfast_protocol::SessionId;
 
-use super::Tunnel;
+use super::{Tunnel, put};
 use crate::Now;
 
 impl Tunnel {
-    /// Sets or clears a mark of lines, such as their silence. A carrier's outage affects thousands of lines, so they
-    /// share their proposals. Lines that are already marked that way, or whose extensions are just changing, are left
-    /// alone.
-    pub fn mark_lines<Mark: Extension>(&mut self, now: Now, sessions: &[SessionId], mark: Option<Mark>) {
-        let proposed = self.proposals.pending().flat_map(|pending| &pending.extensions);
-        let changing =
-            BTreeSet::from_iter(proposed.chain(&self.extension_changes).filter_map(ExtensionChange::session));
-        let differs = |id: &SessionId| {
-            let stored = self.extensions.get(&Some(*id)).and_then(|list| list.get::<Mark>());
-            self.sessions.contains(id) && !changing.contains(id) && stored.is_some() != mark.is_some()
-        };
-        let changed = Vec::from_iter(sessions.iter().copied().filter(differs));
-        let change = mark.as_ref().map_or(ExtensionChange::clear(Mark::TAG), ExtensionChange::set);
-        for batch in changed.chunks(SESSION_CHANGES_MAX) {
-            for id in batch {
-                self.change_extension(change.clone().of_session(*id));
+    /// Changes the marks of lines. A carrier's outage affects thousands of lines, so they share their proposals. Lines
+    /// whose rows are just changing are left alone, because the caller repeats its request until the rows show it.
+    pub fn mark_lines(&mut self, now: Now, sessions: &[SessionId], mark: impl Fn(&mut LineMarks)) {
+        let proposed = self.proposals.changes().flat_map(|change| &change.sessions);
+        let changing = BTreeSet::from_iter(proposed.chain(&self.changes).filter_map(|change| change.id()));
+        for batch in sessions.chunks(SESSION_CHANGES_MAX) {
+            for &id in batch.iter().filter(|id| !changing.contains(id)) {
+                let Some(stored) = self.stored_row(id).filter(|_| self.sessions.contains(&id)) else {
+                    continue;
+                };
+                let mut marks = stored.marks;
+                mark(&mut marks);
+                if marks != stored.marks {
+                    self.line_marks.insert(id, marks);
+                    let mut row = Arc::unwrap_or_clone(stored);
+                    self.complete_row(id, &mut row);
+                    self.changes.push_back(put(row, None));
+                }
             }
             self.process_pending(now);
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_cluster::Refusal;
-use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange, SessionKey};
+use holdfast_cluster::commands::{ChangeTunnel, SessionKey};
 use holdfast_cluster::records::{Caller, Reason, SessionRow};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::message::{Cdn, Proxy};
@@ -12,7 +12,6 @@ use holdfast_protocol::{CloseReason, SessionId};
 use super::cdn_result_codes::CallRefusal;
 use crate::hold_down_transfer::ReusedPrefix;
 use crate::reason::SessionEndCause;
-use crate::rows::extension_changes::ExtensionChanges;
 
 #[cfg(doc)]
 use super::Tunnel;
@@ -22,9 +21,8 @@ use super::Tunnel;
 pub enum Command {
     /// Send this datagram to the peer.
     Transmit(Vec<u8>),
-    /// Propose this change together with those of the rows' extensions, and pass the result to
-    /// [`Tunnel::handle_result`].
-    Propose(Arc<ChangeTunnel>, Vec<ExtensionChange>),
+    /// Propose this change, and pass the result to [`Tunnel::handle_result`].
+    Propose(Arc<ChangeTunnel>),
     /// Propose the removal of the closed tunnel's row (its tombstone), and pass the result to
     /// [`Tunnel::handle_removal`].
     ProposeRemoval,
@@ -155,8 +153,6 @@ pub enum SessionRequest {
         /// The row's networks that another user released so recently that they are still reserved for that
         /// user (hold-down).
         inherits: Vec<ReusedPrefix>,
-        /// Committed together with the row.
-        extensions: ExtensionChanges,
     },
     /// The session has restarted after [`Command::Refused`]. All later requests come from the new instance.
     BegunAnew,

@@ -1,11 +1,10 @@
 //! Proposes a tunnel's changes to the session table, and releases the held output once they are accepted.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::Refusal;
-use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange, TunnelUpdate};
+use holdfast_cluster::commands::{ChangeTunnel, TunnelUpdate};
 use holdfast_cluster::limits::{SESSION_CHANGES_MAX, TOMBSTONE_MS};
 use holdfast_cluster::records::{QueuedMessage, TunnelState};
 use holdfast_protocol::{Progress, SessionId};
@@ -35,7 +34,6 @@ impl Tunnel {
     pub(super) fn release(&mut self, now: Now, revision: u64) {
         while let Some(accepted) = self.proposals.pop_accepted(now.monotonic, revision) {
             self.connection.accept(now.monotonic, accepted.on_accept.progress);
-            self.accept_extensions(&accepted.on_accept.extensions);
             self.commands.extend(accepted.on_accept.effects);
         }
     }
@@ -70,24 +68,11 @@ impl Tunnel {
             let last = self.changes.len() <= SESSION_CHANGES_MAX;
             let progress = if last { self.connection.progress() } else { self.proposed };
             let change = Arc::new(self.next_change(now, progress));
-            let (effects, extensions) = match last {
-                true => (std::mem::take(&mut self.held), std::mem::take(&mut self.extension_changes)),
-                false => (Vec::new(), self.take_extension_changes_for(&change)),
-            };
-            let release = OutputAwaitingCommit { progress, effects, extensions };
+            let effects = if last { std::mem::take(&mut self.held) } else { Vec::new() };
             self.proposed = progress;
-            self.commands.push_back(release.proposal(change.clone()));
-            self.proposals.push(now.monotonic, change, release);
+            self.commands.push_back(Command::Propose(change.clone()));
+            self.proposals.push(now.monotonic, change, OutputAwaitingCommit { progress, effects });
         }
-    }
-
-    /// Takes the extension changes of the sessions in one part of a split proposal, so that no row is stored without
-    /// its extensions.
-    fn take_extension_changes_for(&mut self, part: &ChangeTunnel) -> Vec<ExtensionChange> {
-        let sessions = BTreeSet::from_iter(part.sessions.iter().filter_map(|change| change.id()));
-        let is_in_part =
-            |change: &mut ExtensionChange| change.session().is_some_and(|id| sessions.contains(&id));
-        self.extension_changes.extract_if(.., is_in_part).collect()
     }
 
     fn has_changed(&self) -> bool {
@@ -95,7 +80,7 @@ impl Tunnel {
         (progress.received != self.proposed.received && !self.defers_acknowledgement())
             || progress.queued != self.proposed.queued
             || !self.changes.is_empty()
-            || !self.extension_changes.is_empty()
+            || self.has_new_notes
             || self.state_now() != self.state
     }
 
@@ -111,7 +96,9 @@ impl Tunnel {
             .take(new)
             .map(|(ns, octets)| QueuedMessage { ns: u32::from(ns), octets: octets.to_vec() })
             .collect();
-        let sessions = match self.changes.len() <= SESSION_CHANGES_MAX {
+        let is_last = self.changes.len() <= SESSION_CHANGES_MAX;
+        let notes = (is_last && std::mem::take(&mut self.has_new_notes)).then(|| self.notes.clone());
+        let sessions = match is_last {
             // This reuses the queue's memory, and saves a copy of each row.
             true => std::mem::take(&mut self.changes).into(),
             false => self.changes.drain(..SESSION_CHANGES_MAX).collect(),
@@ -128,6 +115,7 @@ impl Tunnel {
             messages,
             update,
             sessions,
+            notes,
             terminate_cause: self.end.terminate_cause,
             reason: is_over.then(|| self.end.reason.clone()),
         }
@@ -153,7 +141,8 @@ impl Tunnel {
             state: Some(state.into()),
             deadline_ms: Some(self.deadline_ms),
             close_reason: self.close_reason.take().map(|reason| rows::close_reason(&reason)),
-            ..self.update_from_sccrp(was_half_open)
+            answer: self.answer_of_peer().filter(|_| was_half_open),
+            peer: None,
         })
     }
 

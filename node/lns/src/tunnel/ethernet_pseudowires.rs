@@ -65,7 +65,7 @@ impl Tunnel {
         circuit.write(&mut row);
         let is_down = circuit.ethernet.is_down;
         if self.purpose != TunnelPurpose::Static
-            && before.ethernet().is_some_and(|known| known.is_down != is_down)
+            && before.ethernet.as_ref().is_some_and(|known| known.is_down != is_down)
         {
             let status = if is_down { ATTACHMENT_FAULT } else { ACTIVE };
             if self.connection.send_circuit_status(session, status).is_err() {
@@ -147,8 +147,8 @@ impl Tunnel {
     }
 
     fn circuit_of(&self, session: SessionId) -> Option<String> {
-        let open = || self.pseudowires.row(session)?.ethernet();
-        Some(self.waiting.get(&session).map_or_else(open, |row| row.ethernet())?.name)
+        let row = self.waiting.get(&session).cloned().or_else(|| self.pseudowires.row(session))?;
+        Some(row.ethernet.as_ref()?.name.clone())
     }
 
     /// Removes a static pseudowire's tunnel. There is no control connection, so the peer is not notified.
@@ -188,7 +188,7 @@ impl Tunnel {
         );
         row.state = SessionState::Connected.into();
         circuit.write(&mut row);
-        self.add_call(session);
+        self.add_call(session, &mut row);
         self.open_from(now, session, row, circuit.first_number);
         Some(session)
     }

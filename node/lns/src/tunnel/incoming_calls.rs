@@ -60,8 +60,8 @@ impl Tunnel {
         } else {
             self.commands.push_back(Command::CallAdmitted(session));
         }
+        self.add_call(session, &mut row);
         self.complete_row(session, &mut row);
-        self.add_call(session);
         self.waiting.insert(session, Arc::new(row.clone()));
         self.changes.push_back(put(row, None));
     }

@@ -58,7 +58,7 @@ impl V3SessionStates {
     /// Caches the row of an L2TPv3 session.
     pub(super) fn adopt(&mut self, session: SessionId, row: &Arc<SessionRow>) {
         // Rewriting an undecodable row would turn the substituted defaults into valid state.
-        if row.pseudowire().is_some() && row.check_encoding().is_ok() {
+        if row.pseudowire.is_some() && row.check_encoding().is_ok() {
             self.rows.insert(session, row.clone());
         }
     }
@@ -103,9 +103,10 @@ impl Tunnel {
         })
     }
 
-    /// Adds the pseudowire and updated speeds to a row that is about to be proposed.
+    /// Adds what only the tunnel changes to a row that is about to be proposed.
     pub(super) fn complete_row(&mut self, session: SessionId, row: &mut SessionRow) {
         self.add_speeds(session, row);
+        row.marks = self.line_marks.get(&session).copied().unwrap_or(row.marks);
         if let Some(wire) = self.connection.pseudowire(session)
             && row.check_encoding().is_ok()
         {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::Initiator;
-use holdfast_cluster::commands::TunnelUpdate;
+use holdfast_cluster::commands::TunnelAnswer;
 use holdfast_cluster::records::{
     Caller, Reason, SessionRow, SessionState, Site, TunnelRow, TunnelState, Why,
 };
@@ -58,8 +58,6 @@ pub(super) struct OutboundTunnelState {
     peer: Option<SocketAddr>,
     /// Whether the peer has answered from a different port than the dialled one.
     has_moved: bool,
-    /// Whether the SCCRQ offered L2TPv3. The row then has L2TPv3 state, which the peer's answer replaces.
-    offered_v3: bool,
     /// The last acknowledged Ns, and when the tunnel stalls unless that Ns advances.
     stalls: Option<(u16, Duration)>,
 }
@@ -69,23 +67,16 @@ impl OutboundTunnelState {
         Self {
             peer: rows::peer(row),
             has_moved: rows::peer(row) != row.peer.as_ref().and_then(|dialled| dialled.to_std()),
-            offered_v3: row.is_v3(),
             stalls: None,
         }
     }
 }
 
-/// Stores the dialled endpoint in a tunnel's first row, because `peer` cannot hold a DNS name.
-pub fn store_dialled_endpoint(row: &mut TunnelRow, endpoint: &LnsAddressOrHostname) {
-    row.set_dialled_endpoint(endpoint.to_string());
-}
-
-/// Returns the endpoint that [`store_dialled_endpoint`] stored, or the peer's address for a row of an earlier release.
+/// Returns the endpoint that this side has dialled, or the peer's address for a row of an earlier release.
 /// Returns `None` for a tunnel that a LAC opened.
 pub fn dialled_endpoint(row: &TunnelRow) -> Option<LnsAddressOrHostname> {
     let peer = row.peer.as_ref().filter(|_| row.initiator() == Initiator::Local)?.to_std()?;
-    let stored = row.dialled_endpoint().and_then(|text| text.parse().ok());
-    Some(stored.unwrap_or(LnsAddressOrHostname::Address(peer)))
+    Some(row.dialled_endpoint.parse().unwrap_or(LnsAddressOrHostname::Address(peer)))
 }
 
 /// Builds the first row of the outbound tunnel `local`, including the SCCRQ. `name` is the name of its
@@ -227,7 +218,7 @@ impl Tunnel {
             ..rows::session_from_icrq(self.id, id, &icrq, self.accounting_id(), now.table_ms)
         };
         mark(&mut row);
-        self.add_call(id);
+        self.add_call(id, &mut row);
         match self.state {
             TunnelState::Established => self.changes.push_back(put(row.clone(), None)),
             _ => _ = self.queued_calls.insert(id),
@@ -361,22 +352,16 @@ impl Tunnel {
         }
     }
 
-    /// Builds the row update from the SCCRP of an outbound tunnel. `is_new` is true when the tunnel leaves
-    /// the half-open state.
-    pub(super) fn update_from_sccrp(&self, is_new: bool) -> TunnelUpdate {
-        let (peer, id) = (self.connection.peer(), rows::peer_tunnel_id(&self.connection));
-        let (Some(dialling), Some(id), true) = (&self.dialling, id, is_new) else {
-            return TunnelUpdate::default();
-        };
-        let other_port = dialling.peer.filter(|_| dialling.has_moved).map(|peer| peer.port());
-        let mut update = TunnelUpdate { peer_tunnel_id: Some(id), ..TunnelUpdate::default() };
-        update.set_window_and_port(peer.receive_window, other_port);
-        let host_name = peer.host_name.clone();
-        match dialling.offered_v3 {
-            true => update.set_v3_answer(host_name, self.connection.control().map(v3::control_row)),
-            false => update.set_v2_answer(host_name),
-        }
-        update
+    /// The values from the SCCRP of an outbound tunnel.
+    pub(super) fn answer_of_peer(&self) -> Option<TunnelAnswer> {
+        let (peer, dialling) = (self.connection.peer(), self.dialling.as_ref()?);
+        Some(TunnelAnswer {
+            peer_tunnel_id: rows::peer_tunnel_id(&self.connection)?,
+            peer_window: peer.receive_window.into(),
+            reply_port: dialling.peer.filter(|_| dialling.has_moved).map_or(0, |peer| peer.port().into()),
+            host_name: peer.host_name.clone(),
+            v3: self.connection.control().map(v3::control_row),
+        })
     }
 }
 

@@ -59,9 +59,9 @@ impl Tunnel {
         let occn = build_occn(ocrq);
         self.connection.accept_outgoing_call(now.monotonic, peer, session)?;
         self.connection.connect_outgoing_call(session, occn.clone())?;
-        let row =
+        let mut row =
             rows::session_from_icrq(self.id, session, &as_icrq(ocrq), self.accounting_id(), now.table_ms);
-        self.add_call(session);
+        self.add_call(session, &mut row);
         self.waiting.insert(session, row.into());
         // Store no speed, because the OCRQ's Maximum BPS is not the speed of a line.
         let start = self.connect(now, session, &as_iccn(&Occn { tx_speed: 0, ..occn }));

@@ -3,18 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use holdfast_cluster::records::{Reason, SessionRow, SessionState, TunnelRow, TunnelState};
-use holdfast_cluster::{Generation, Initiator};
+use holdfast_cluster::records::{Reason, SessionRow, SessionState, TunnelRow, TunnelState, Why};
+use holdfast_cluster::{Generation, Initiator, Undecodable};
 use holdfast_ppp::Seed;
 use holdfast_protocol::{Secret, Settings};
 
 use super::l2tpv3::V3SessionStates;
 use super::outbound::OutboundTunnelState;
 use super::setups_during_handover::PendingCallSetups;
-use super::{ExtensionLists, Tunnel, TunnelPurpose, V3Settings, l2tpv3};
+use super::{Command, Tunnel, TunnelPurpose, V3Settings, l2tpv3};
 use crate::entropy::SeededRng;
 use crate::proposals::PendingProposals;
-use crate::reason::SessionEndCause;
+use crate::reason::{self, SessionEndCause};
 use crate::ride_through::sequence_gap::SequenceGapDetector;
 use crate::rows::session_kind::SessionKind;
 use crate::rows::{ethernet, terminating};
@@ -63,7 +63,6 @@ impl Tunnel {
             proposed: connection.progress(),
             connection,
             gap: SequenceGapDetector::new(now.monotonic),
-            stored_gap_copies: None,
             catch_up_until: None,
             state: params.row.state(),
             deadline_ms: params.row.deadline_ms,
@@ -71,14 +70,13 @@ impl Tunnel {
             refused_change: None,
             restarting: BTreeSet::new(),
             changes: VecDeque::new(),
-            extensions: ExtensionLists::new(),
-            extension_changes: Vec::new(),
-            nas: Default::default(),
+            notes: params.row.notes.clone(),
+            has_new_notes: false,
+            configured_nas: None,
             held: Vec::new(),
             after_occn: BTreeMap::new(),
             admission: Default::default(),
             unanswered: None,
-            stored_unanswered: None,
             waiting: BTreeMap::new(),
             sessions: BTreeSet::new(),
             call_setups: PendingCallSetups::default(),
@@ -107,6 +105,7 @@ impl Tunnel {
             circuits: None,
             stored_rows: None,
             speeds: BTreeMap::new(),
+            line_marks: BTreeMap::new(),
             circuit_names: BTreeMap::new(),
             site_calls: BTreeMap::new(),
             idle_until: None,
@@ -117,10 +116,27 @@ impl Tunnel {
             commands: VecDeque::new(),
         };
         tunnel.adopt_sessions(params.sessions);
+        tunnel.resume_gap_copies(now);
+        tunnel.refuse_calls_of_earlier_owner(now);
         tunnel.clear_unanswered_calls(now);
         tunnel.schedule_removal(now);
         tunnel.process_pending(now);
         tunnel
+    }
+
+    /// Ends a tunnel that was just restored from a row that this release cannot decode. Nothing is sent, because the
+    /// row may require a protection that this release would leave out.
+    pub fn abandon_undecodable(&mut self, now: Now, what: Undecodable) {
+        self.commands.retain(|command| matches!(command, Command::Propose(_)));
+        self.abandoned = true;
+        if self.state != TunnelState::Closed {
+            self.end = SessionEndCause {
+                terminate_cause: terminate_cause::NAS_ERROR,
+                reason: reason::of(Why::Internal, format!("cannot decode the tunnel's {what}")),
+            };
+            self.drop_sessions();
+        }
+        self.process_pending(now);
     }
 
     /// Applies reloaded settings. `previous` is the secret that the one in `settings` replaces.
@@ -136,7 +152,7 @@ impl Tunnel {
             self.sessions.insert(session);
             self.call_setups.adopt(session, row);
             self.pseudowires.adopt(session, row);
-            self.circuit_names.extend(row.ethernet().map(|circuit| (circuit.name, session)));
+            self.circuit_names.extend(row.ethernet.as_ref().map(|circuit| (circuit.name.clone(), session)));
             let site = SessionKind::of(row).site();
             self.site_calls.extend(site.map(|site| (session, site.name.clone())));
             self.ending.extend(terminating::terminate_cause(row).map(|cause| (session, cause.into())));

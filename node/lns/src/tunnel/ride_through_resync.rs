@@ -7,8 +7,6 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use holdfast_cluster::commands::ExtensionChange;
-use holdfast_cluster::extensions::Extension;
 use holdfast_cluster::records::{AuditDue, GapCopies, TunnelState, Why};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::SessionId;
@@ -53,7 +51,7 @@ impl Tunnel {
 
     /// Removes the audit's mark from the row.
     pub fn finish_audit(&mut self, now: Now) {
-        self.change_extension(ExtensionChange::clear(AuditDue::TAG));
+        self.change_notes().audit_due = None;
         self.process_pending(now);
     }
 
@@ -84,25 +82,18 @@ impl Tunnel {
         }
     }
 
-    /// Lets the tunnel keep its count of copies in its row, so that a restart or a failover does not reset it. Call it
-    /// before each datagram.
-    pub fn count_gap_copies_in_row(&mut self, now: Now) {
-        if self.stored_gap_copies.is_none() && !is_planted(Bug::GapCopiesNotStored) {
-            let stored: Option<GapCopies> = self.extension(None);
-            stored.into_iter().for_each(|stored| self.gap.resume(now, self.connection.progress(), stored));
-            self.stored_gap_copies = Some(stored.unwrap_or_default());
+    /// Continues the count of copies in the row, so that a restart or a failover does not reset it.
+    pub(super) fn resume_gap_copies(&mut self, now: Now) {
+        if let Some(stored) = self.notes.gap_copies.filter(|_| !is_planted(Bug::GapCopiesNotStored)) {
+            self.gap.resume(now, self.connection.progress(), stored);
         }
     }
 
     pub(super) fn store_gap_copies(&mut self, now: Now) {
         let count = self.gap.count(now, self.connection.progress());
-        let current = count.unwrap_or_default();
-        let differs = |stored: GapCopies| (stored.ns, stored.copies) != (current.ns, current.copies);
-        if self.state == TunnelState::Established && self.stored_gap_copies.is_some_and(differs) {
-            self.stored_gap_copies = Some(current);
-            self.change_extension(
-                count.as_ref().map_or(ExtensionChange::clear(GapCopies::TAG), ExtensionChange::set),
-            );
+        let key = |count: Option<GapCopies>| count.map(|count| (count.ns, count.copies));
+        if self.state == TunnelState::Established && key(count) != key(self.notes.gap_copies) {
+            self.change_notes().gap_copies = count;
         }
     }
 
@@ -112,9 +103,8 @@ impl Tunnel {
         self.connection.skip_to(ns);
         self.gap.note_skip();
         // `since` can be long before the outage. A running audit has the real start time.
-        let running: Option<AuditDue> = self.extension(None);
-        let since_ms = running.map_or(now.elapsed_ms_at(since), |audit| audit.since_ms);
-        self.mark_audit(AuditDue::new(since_ms, now.elapsed_ms));
+        let since_ms = self.notes.audit_due.map_or(now.elapsed_ms_at(since), |audit| audit.since_ms);
+        self.mark_audit(AuditDue { since_ms, begun_ms: now.elapsed_ms });
         // A pseudowire has no echo that would reveal a lost CDN or SLI.
         for session in self.circuit_names.values().copied().collect::<Vec<_>>() {
             self.clear_lost(now, session, Why::Internal, "reset after the cluster had lost its quorum");
@@ -126,10 +116,10 @@ impl Tunnel {
         if !has_calls || self.purpose == TunnelPurpose::Static || is_planted(Bug::NoAudit) {
             return;
         }
-        let before = self.extension(None);
+        let before = self.notes.audit_due;
         let mark = before.into_iter().fold(audit, liveness_audit::merge);
         if before != Some(mark) {
-            self.change_extension(ExtensionChange::set(&mark));
+            self.change_notes().audit_due = Some(mark);
         }
         self.commands.push_back(Command::Audit);
     }

@@ -21,7 +21,7 @@ pub trait SessionRowReader: Debug {
 }
 
 impl Tunnel {
-    /// Sets the reader for the sessions' rows. Without one, the tunnel ignores speed updates.
+    /// Sets the reader for the sessions' rows. Without one, the tunnel ignores speed updates and marks of lines.
     pub fn set_stored_rows(&mut self, rows: Box<dyn SessionRowReader>) {
         self.stored_rows = Some(rows);
     }
@@ -59,7 +59,12 @@ impl Tunnel {
         match last.map(|change| &change.change) {
             Some(Some(Change::Put(put))) => put.row.clone(),
             Some(_) => None,
-            None => self.stored_rows.as_ref()?.row(session).map(Arc::unwrap_or_clone),
+            None => self.stored_row(session).map(Arc::unwrap_or_clone),
         }
+    }
+
+    /// `None` also for an undecodable row, which must not be rewritten.
+    pub(super) fn stored_row(&self, session: SessionId) -> Option<Arc<SessionRow>> {
+        self.stored_rows.as_ref()?.row(session).filter(|row| row.check_encoding().is_ok())
     }
 }

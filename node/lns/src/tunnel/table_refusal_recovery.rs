@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::commands::{ExtensionChange, SessionChange, session_change};
+use holdfast_cluster::commands::{SessionChange, session_change};
 use holdfast_cluster::records::{SessionRow, SessionState, TunnelRow};
 use holdfast_cluster::table::AddressRefusal;
 use holdfast_cluster::{Generation, Refusal};
@@ -27,7 +27,7 @@ use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 use holdfast_protocol::{SessionId, SessionIds};
 
-use super::{Command, RefusedSessionChange, Tunnel, extensions};
+use super::{Command, RefusedSessionChange, Tunnel};
 use crate::{Now, terminate_cause};
 
 /// How often the request for a new generation is repeated, because a proposal can be lost.
@@ -85,7 +85,7 @@ impl Tunnel {
         }
         for in_flight in self.proposals.renew(now.monotonic) {
             Arc::make_mut(&mut in_flight.change).generation = generation.get();
-            self.commands.push_back(extensions::resubmit(in_flight));
+            self.commands.push_back(Command::Propose(in_flight.change.clone()));
         }
         self.process_pending(now);
     }
@@ -167,7 +167,6 @@ impl Tunnel {
             }
             !discard
         };
-        let is_of_other = |change: &ExtensionChange| change.session() != Some(session);
         let survives = |effect: &Command| {
             !matches!(effect, Command::SessionAccepted { session: whose, .. }
                 | Command::StartSession { session: whose, .. } if *whose == session)
@@ -175,10 +174,8 @@ impl Tunnel {
         for in_flight in self.proposals.renew(now.monotonic) {
             Arc::make_mut(&mut in_flight.change).sessions.retain(&mut keep);
             in_flight.on_accept.effects.retain(survives);
-            in_flight.on_accept.extensions.retain(is_of_other);
         }
         self.changes.retain(keep);
-        self.extension_changes.retain(is_of_other);
         self.held.retain(survives);
         user
     }
@@ -193,7 +190,7 @@ impl Tunnel {
             Some(_) => {}
             None => {
                 let again = self.proposals.due(now.monotonic);
-                let again = again.map(extensions::resubmit);
+                let again = again.map(|pending| Command::Propose(pending.change.clone()));
                 self.commands.extend(again);
             }
         }
@@ -284,7 +281,7 @@ mod tests {
             (change.generation, change.revision, sessions.map(SessionId::get).collect())
         };
         let changes = commands.iter().filter_map(|command| match command {
-            Command::Propose(change, _) => Some(of(change)),
+            Command::Propose(change) => Some(of(change)),
             _ => None,
         });
         changes.collect()
@@ -334,43 +331,22 @@ mod tests {
     }
 
     #[test]
-    fn extension_change_stays_with_its_row_in_a_split_proposal() {
-        let set = |session| {
-            ExtensionChange::set(&holdfast_cluster::records::Expiry::new(7)).of_session(id(session))
-        };
-        let (mut tunnel, last) = (with_calls(&[]), holdfast_cluster::limits::SESSION_CHANGES_MAX as u16 + 1);
-        tunnel.changes.extend((1..=last).map(|it| put(call(it), None)));
-        tunnel.change_extension(set(1));
-        tunnel.change_extension(set(last));
+    fn notes_are_resubmitted_although_a_session_of_their_change_was_refused() {
+        let mut tunnel = with_calls(&[]);
+        tunnel.sessions.insert(id(1));
+        tunnel.changes.push_back(put(call(1), None));
+        tunnel.change_notes().audit_due = Some(Default::default());
         tunnel.process_pending(NOW);
-        let parts = drain(&mut tunnel).into_iter().filter_map(|command| match command {
-            Command::Propose(_, extensions) => Some(extensions),
-            _ => None,
-        });
-        assert_eq!(Vec::from_iter(parts), [[set(1)], [set(last)]]);
-    }
-
-    #[test]
-    fn extension_changes_are_resubmitted_unless_their_session_was_refused() {
-        let mark = holdfast_cluster::records::AuditDue::new(7, 8);
-        let set = ExtensionChange::set(&mark);
-        let mut tunnel = with_calls(&[1]);
-        tunnel.handle_result(NOW, 2, None);
-        tunnel.change_extension(set.clone());
-        tunnel.change_extension(set.clone().of_session(id(1)));
-        tunnel.process_pending(NOW);
-        assert_matches!(&drain(&mut tunnel)[..], [Command::Propose(_, both)] if both.len() == 2);
-        assert_eq!(tunnel.extension(Some(id(1))), Some(mark));
-
-        tunnel.handle_result(NOW, 3, refusal(1));
-        tunnel.take_generation(NOW, Generation::new(5), &row(2), &[Arc::new(call(1))], |_| None);
+        tunnel.handle_result(NOW, 2, refusal(1));
+        drain(&mut tunnel);
+        tunnel.take_generation(NOW, Generation::new(5), &row(1), &[], |_| None);
         let repeated = drain(&mut tunnel).into_iter().find_map(|command| match command {
-            Command::Propose(change, extensions) => Some((change.generation, extensions)),
+            Command::Propose(change) => {
+                Some((change.generation, change.sessions.len(), change.notes.clone()))
+            }
             _ => None,
         });
-        assert_eq!(repeated, Some((5, vec![set])));
-        tunnel.handle_result(NOW, 3, None);
-        assert_eq!([None, Some(id(1))].map(|row| tunnel.extension(row)), [Some(mark), None]);
+        assert_eq!(repeated, Some((5, 0, Some(tunnel.notes.clone()))));
     }
 
     #[test]

@@ -60,7 +60,7 @@ fn commands_wait_until_all_parts_of_a_split_change_are_accepted() {
     let sizes: Vec<_> = drain(&mut tunnel)
         .into_iter()
         .filter_map(|command| match command {
-            Command::Propose(change, _) => Some((change.revision, change.sessions.len())),
+            Command::Propose(change) => Some((change.revision, change.sessions.len())),
             _ => None,
         })
         .collect();
@@ -129,7 +129,7 @@ fn v_49_static_tunnel_neither_accepts_nor_sends_control_messages() {
     assert_matches!(drain(&mut tunnel)[..], [Command::Count(TunnelCounter::ControlDropped)]);
     tunnel.close(NOW, ResultCode::new(1), terminate_cause::ADMIN_RESET);
     tunnel.handle_result(NOW, 1, None);
-    assert_matches!(drain(&mut tunnel)[..], [Command::Propose(_, _)]);
+    assert_matches!(drain(&mut tunnel)[..], [Command::Propose(_)]);
     assert_eq!(tunnel.state(), TunnelState::Closed);
 }
 
@@ -194,7 +194,7 @@ fn a_rejected_login_keeps_its_reason_if_the_peer_closes_the_tunnel() {
     tunnel.handle_request(NOW, session(5), SessionRequest::Refused(reason.clone()));
     let removal = RemoveSession { session_id: 5, terminate_cause: terminate_cause::PORT_ERROR, reason };
     let changes = deliver(&mut tunnel, [1, 1], &STOP_CCN).into_iter().find_map(|command| match command {
-        Command::Propose(change, _) => Some(change.sessions.clone()),
+        Command::Propose(change) => Some(change.sessions.clone()),
         _ => None,
     });
     assert_eq!(changes, Some(vec![removal.into()]));

@@ -6,8 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_cluster::commands::ExtensionChange;
-use holdfast_cluster::extensions::Extension;
 use holdfast_cluster::records::{TunnelState, UnansweredCalls};
 use holdfast_protocol::SessionId;
 use holdfast_protocol::avp::ResultCode;
@@ -146,14 +144,10 @@ impl Tunnel {
             || (calls.acknowledge_at.is_some() && self.waiting.is_empty() && messages < UNACKNOWLEDGED_MAX)
     }
 
-    /// Lets the tunnel list its waiting calls in its row, and refuses those that an earlier owner has listed. RFC 2661
-    /// has no timer that would end them at the LAC. Call it before each input.
-    pub fn list_unanswered_calls_in_row(&mut self, now: Now) {
-        if self.stored_unanswered.is_some() {
-            return;
-        }
-        let stored: UnansweredCalls = self.extension(None).unwrap_or_default();
-        for id in stored.ids() {
+    /// Refuses the waiting calls that an earlier owner has listed in the row. RFC 2661 has no timer that would end them
+    /// at the LAC.
+    pub(super) fn refuse_calls_of_earlier_owner(&mut self, now: Now) {
+        for id in self.notes.unanswered_calls.clone().iter().flat_map(UnansweredCalls::ids) {
             if self.state_now() == TunnelState::Established
                 && let Some(peer) = self.connection.restore_request(id)
             {
@@ -162,20 +156,15 @@ impl Tunnel {
                 calls.acknowledge_at = Some(now.monotonic);
             }
         }
-        self.stored_unanswered = Some(stored);
     }
 
     /// Adds the list to a change that is needed anyway.
     pub(super) fn store_unanswered_calls(&mut self) {
-        let Some(stored) = &mut self.stored_unanswered else { return };
         let peers = self.unanswered.iter().flat_map(|calls| calls.by_peer.keys().chain(&calls.refused));
         let current = UnansweredCalls::new(peers.map(|peer| self.connection.requested_id(*peer)).collect());
-        if current != *stored {
-            self.extension_changes.push(match current.steps.is_empty() {
-                true => ExtensionChange::clear(UnansweredCalls::TAG),
-                false => ExtensionChange::set(&current),
-            });
-            *stored = current;
+        let current = Some(current).filter(|current| !current.steps.is_empty());
+        if current != self.notes.unanswered_calls {
+            self.change_notes().unanswered_calls = current;
         }
     }
 

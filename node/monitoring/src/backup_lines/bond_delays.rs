@@ -81,16 +81,16 @@ impl BondDelays {
 /// Whether the delays of a line's bond are unequal, if the line's mark says otherwise.
 fn new_mark(node: &NodeHandles, list: &WatchList, ids: SessionIds) -> Option<bool> {
     let index = node.directory.customer_lines();
-    let state = &index.get(ids)?.state;
-    configured_bond(state.multi_line.as_deref()?).filter(|mode| *mode == BondMode::Packets)?;
+    let row = &index.get(ids)?.row;
+    configured_bond(row.grant.multi_line.as_deref()?).filter(|mode| *mode == BondMode::Packets)?;
     let equals = BTreeSet::from_iter(index.equals_of(ids));
     let bonded = equals.iter().filter_map(|ids| list.lines.get(ids)).filter(|line| line.is_bonded);
     let round_trips = Vec::from_iter(bonded.map(|line| line.delay.round_trip_ms()));
     // A line that has just joined is the first line, so it takes the mode of the others until it is measured.
-    let is_marked = |ids: &SessionIds| index.get(*ids).is_some_and(|line| line.state.has_unequal_delays);
+    let is_marked = |ids: &SessionIds| index.get(*ids).is_some_and(|line| line.row.marks.has_unequal_delays);
     let inherits = list.lines.get(&ids)?.delay.round_trip_ms().is_none() && equals.iter().any(is_marked);
-    Some(are_delays_unequal(&round_trips, state.has_unequal_delays || inherits))
-        .filter(|new| *new != state.has_unequal_delays)
+    Some(are_delays_unequal(&round_trips, row.marks.has_unequal_delays || inherits))
+        .filter(|new| *new != row.marks.has_unequal_delays)
 }
 
 impl TopicHandler for BondDelays {

@@ -79,7 +79,7 @@ impl WatchedLine {
         let facts = node.directory.session(ids.0, ids.1)?;
         let ppp = facts.row.ppp.as_ref().filter(|ppp| ppp.is_open())?;
         let is_new = ppp.lasted(node.table.published().elapsed_ms()) < NEW_SESSION_AGE;
-        let bond = node.directory.customer_lines().get(ids)?.state.bond(&facts.row, facts.is_policed);
+        let bond = holdfast_lns::rows::multi_line::bond(&facts.row, facts.is_policed);
         let before = before.filter(|line| Arc::ptr_eq(&line.session, &facts.shared));
         let (detector, last_received) = match before {
             Some(line) => (line.detector, line.last_received),
@@ -174,7 +174,7 @@ impl WatchList {
                 continue;
             };
             let left = index.get(from).filter(|line| line.row.is_open());
-            let cause = match left.map(|line| line.state.silence.is_some()) {
+            let cause = match left.map(|line| line.row.marks.silent_since_unix_s.is_some()) {
                 None => SwitchCause::Ended,
                 _ if self.lines.get(&to).is_some_and(|line| line.stored.is_marked)
                     && !index.silent().contains(&to) =>

@@ -7,7 +7,7 @@ use holdfast_api::support::{AccessLineIds, SearchableCallFields, disconnect_reas
 use holdfast_cluster::records::{Reason, SessionRow, Unverified, Why};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_members::traffic::TrafficTotals;
-use holdfast_runtime::table::forwarding::{address, route_sync};
+use holdfast_runtime::table::forwarding::route_sync;
 use ipnet::{IpNet, Ipv6Net};
 
 /// The stored form of a call. Text fields hold the unescaped bytes that the peer sent.
@@ -82,7 +82,7 @@ pub struct CallRecord {
 impl CallRecord {
     /// Builds the record of a session that was removed from the table.
     pub fn of_session(row: &SessionRow, reason: Option<&Reason>, table_ms: u64, elapsed_ms: u64) -> Self {
-        let ppp = row.ppp.as_ref().filter(|ppp| ppp.opened().is_some() || ppp.is_open());
+        let ppp = row.ppp.as_ref().filter(|ppp| ppp.opened.is_some() || ppp.is_open());
         let unnamed = reason.map_or(&[][..], |reason| &reason.user);
         let [link_prefix, delegated_prefix] =
             prefixes_of_row(row).map(|net| net.map_or_else(Vec::new, |net| octets_of_net(net.into())));
@@ -95,16 +95,14 @@ impl CallRecord {
             online_ms: ppp.map_or(0, |ppp| (ppp.lasted(elapsed_ms).as_millis() as u64).max(1)),
             user: row.user().unwrap_or(unnamed).to_vec(),
             calling_number: row.calling_number.clone(),
-            address: address(row).map_or_else(Vec::new, |address| address.octets().to_vec()),
+            address: row.grant.ipv4_address().map_or_else(Vec::new, |address| address.octets().to_vec()),
             link_prefix,
             delegated_prefix,
             routes: route_sync::framed_routes(row).map(octets_of_net).collect(),
             session: row.acct_session_id.clone(),
             is_line: kind.site().is_some(),
             mru: ppp.map_or(0, |ppp| ppp.peer_mru),
-            policy: ppp
-                .and_then(|ppp| ppp.service.as_ref())
-                .map_or_else(String::new, |service| service.policy.clone()),
+            policy: ppp.map_or_else(String::new, |_| row.grant.service.policy.clone()),
             ..Self::default()
         }
         .because(reason)
@@ -235,7 +233,7 @@ mod tests {
 
     use super::*;
 
-    /// A session's extension has the same bytes as the field.
+    /// A session's grant has the same bytes as the field.
     #[test]
     fn the_stored_mark_of_an_unverified_name_decodes() {
         let record =

@@ -103,12 +103,10 @@ impl AccountingDeliveryTask {
     fn without_reused_address(&self, stop: &PendingRecord) -> Arc<PendingRecord> {
         let is_reused = |address: &Prefix| {
             let mut online = self.common.directory.of_user(stop.session.user().unwrap_or_default());
-            online.any(|(_, entry)| entry.row.ppp.as_ref().is_some_and(|ppp| ppp.addresses.contains(address)))
+            online.any(|(_, entry)| entry.row.grant.addresses.contains(address))
         };
         let mut copy = stop.clone();
-        if let Some(ppp) = &mut Arc::make_mut(&mut copy.session).ppp {
-            ppp.addresses.retain(|address| !is_reused(address));
-        }
+        Arc::make_mut(&mut copy.session).grant.addresses.retain(|address| !is_reused(address));
         Arc::new(copy)
     }
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use holdfast_aaa::accounting::{Request, server_group, stored_nas};
 use holdfast_cluster::Table;
-use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::AccountingKind;
 use holdfast_cluster::table::PendingRecord;
 use holdfast_config::Config;
@@ -37,10 +36,7 @@ pub fn save_records(config: &Config, table: &Table, since_promotion: Duration) -
     nas.set_source_lookup(request_content::source_address);
 
     let mut texts = BTreeMap::<String, String>::new();
-    let pending =
-        table.outbox().map(|record| (record.clone(), table.pending_extensions(record.sequence).cloned()));
-    let pending = pending.map(|(record, list)| (record, [list.unwrap_or_default(), Extensions::default()]));
-    for (record, [own, of_tunnel]) in pending.chain(final_stops(table, since_promotion)) {
+    for record in table.outbox().cloned().chain(final_stops(table, since_promotion)) {
         // A group that the file no longer has may have had accounting.
         let is_accounted = |group: &&str| {
             record.sequence != FINAL_STOP
@@ -49,9 +45,8 @@ pub fn save_records(config: &Config, table: &Table, since_promotion: Duration) -
         };
         let Some(group) = server_group(&record.session).filter(is_accounted) else { continue };
         let traffic = record.traffic.unwrap_or_else(|| counters.of(&record.session.acct_session_id).into());
-        let stored = (own.get().or_else(|| of_tunnel.get()).map(Arc::new), own.get().map(Arc::new));
         let build =
-            |request: &Request| request_content::with_stored(config, Some(&nas), request, stored.clone());
+            |request: &Request| request_content::with_stored(config, Some(&nas), request, record.nas.clone());
         *texts.entry(group.to_owned()).or_default() +=
             &request_content::as_text(&record, Some(traffic), build);
     }
@@ -60,13 +55,9 @@ pub fn save_records(config: &Config, table: &Table, since_promotion: Duration) -
         .try_for_each(|(group, text)| undelivered::append_unchecked(&config.node.data_dir, group, text))
 }
 
-/// Returns the Stops with the extension lists of their session and tunnel.
-fn final_stops(
-    table: &Table,
-    opened_within: Duration,
-) -> impl Iterator<Item = (Arc<PendingRecord>, [Extensions; 2])> {
+fn final_stops(table: &Table, opened_within: Duration) -> impl Iterator<Item = Arc<PendingRecord>> {
     table.tunnels().flat_map(move |(id, tunnel)| {
-        tunnel.sessions().filter_map(move |(session, row)| {
+        tunnel.sessions().filter_map(move |(_, row)| {
             let stop = PendingRecord {
                 sequence: FINAL_STOP,
                 kind: AccountingKind::Stop,
@@ -81,9 +72,9 @@ fn final_stops(
                 terminate_cause: terminate_cause::NAS_REBOOT,
                 local: tunnel.row().local.clone(),
                 traffic: None,
+                nas: row.nas.as_deref().or(tunnel.row().notes.nas.as_deref()).cloned().map(Arc::new),
             };
-            let own = tunnel.session_extensions(session).cloned().unwrap_or_default();
-            (stop.lasted() < opened_within).then(|| (Arc::new(stop), [own, tunnel.extensions().clone()]))
+            (stop.lasted() < opened_within).then(|| Arc::new(stop))
         })
     })
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_aaa::accounting::radclient_text;
 use holdfast_aaa::accounting::{NasAccountingSettings, Request, record, server_group, stored_nas};
 use holdfast_aaa::radius::request::RequestContent;
-use holdfast_cluster::records::{NasAttributes, Traffic, Vrf};
+use holdfast_cluster::records::{NasAttributes, Traffic};
 use holdfast_cluster::table::PendingRecord;
 use holdfast_config::Config;
 
@@ -22,18 +22,15 @@ pub(super) fn build(
     request: &Request,
 ) -> Result<RequestContent, AccountingOutcome> {
     let stored = match (request, directory) {
-        (Request::Pending(record, _), Some(directory)) => {
-            let list = directory.nas().of_record(record.sequence);
-            (list.get().map(Arc::new), list.get().map(Arc::new))
-        }
+        (Request::Pending(record, _), Some(_)) => record.nas.clone(),
         (Request::Interim(interim), Some(directory)) => {
             let ids = interim.tunnel.id().zip(interim.session.id()).ok_or(AccountingOutcome::Cancelled)?;
-            let found = (directory.nas().of_session(ids), directory.vrfs().of(ids));
-            // The indexes have forgotten a session that has ended meanwhile. Its Stop replaces the update.
+            let found = directory.nas().of_session(ids);
+            // The index has forgotten a session that has ended meanwhile. Its Stop replaces the update.
             directory.session(ids.0, ids.1).ok_or(AccountingOutcome::Cancelled)?;
             found
         }
-        _ => (None, None),
+        _ => None,
     };
     with_stored(config, directory.map(TunnelSessionIndex::nas), request, stored)
 }
@@ -47,7 +44,7 @@ pub(super) fn as_text(
 ) -> String {
     let content = build(&Request::Pending(record.clone(), traffic)).or_else(|_| {
         let mut shorter = PendingRecord::clone(record);
-        Arc::make_mut(&mut shorter.session).ppp.iter_mut().for_each(|ppp| ppp.classes.clear());
+        Arc::make_mut(&mut shorter.session).grant.classes.clear();
         build(&Request::Pending(Arc::new(shorter), traffic))
     });
     radclient_text::format(record.session.user().unwrap_or_default(), &content.expect("the rest fits"))
@@ -58,15 +55,15 @@ pub(super) fn with_stored(
     config: &Config,
     index: Option<&NasIndex>,
     request: &Request,
-    (stored, vrf): (Option<Arc<NasAttributes>>, Option<Arc<Vrf>>),
+    stored: Option<Arc<NasAttributes>>,
 ) -> Result<RequestContent, AccountingOutcome> {
-    let group = match request {
-        Request::Pending(record, _) => server_group(&record.session),
-        Request::Interim(interim) => server_group(&interim.session),
+    let session = match request {
+        Request::Pending(record, _) => Some(&record.session),
+        Request::Interim(interim) => Some(&interim.session),
         Request::On { .. } | Request::Off { .. } => None,
     };
     let nas = NasAccountingSettings {
-        identity: match index.zip(group) {
+        identity: match index.zip(session.and_then(|row| server_group(row))) {
             Some((index, group)) => index.identity(stored.as_deref(), config, group),
             None => stored_nas::identity(&stored_nas::configured(config, source_address)),
         },
@@ -80,8 +77,12 @@ pub(super) fn with_stored(
     {
         return Err(AccountingOutcome::Cancelled);
     }
-    record::build_accounting_request(&nas, request, vrf.as_ref().map(|vrf| vrf.name.as_str()))
-        .map_err(AccountingOutcome::Impossible)
+    record::build_accounting_request(
+        &nas,
+        request,
+        session.and_then(|row| Some(row.grant.vrf.as_ref()?.name.as_str())),
+    )
+    .map_err(AccountingOutcome::Impossible)
 }
 
 /// Asks the kernel for the source address of packets to a server. Connecting a UDP socket sends nothing.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_cluster::records::{Reason, Silence, Why};
+use holdfast_cluster::records::{Reason, Why};
 use holdfast_lns::rows::ethernet::PseudowireSettings;
 use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::session::CallSetupProgress;
@@ -35,7 +35,7 @@ pub enum TunnelCommand {
     /// Clear a session that a newer session of the same user has replaced.
     ClearReplaced(SessionId),
     /// Mark these sessions' lines as silent or, with `None`, as working.
-    MarkLines(Vec<SessionId>, Option<Silence>),
+    MarkLines(Vec<SessionId>, Option<u64>),
     /// Store whether the bonds of these sessions have lines with unequal delays.
     MarkDelays(Vec<SessionId>, bool),
     /// Restore a session from its row in the session table, for example after its state machine has panicked.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use holdfast_cluster::records::{SessionRow, TunnelRow};
 use holdfast_cluster::{Generation, Table};
-use holdfast_lns::tunnel::ExtensionLists;
 use holdfast_protocol::{SessionId, TunnelId};
 
 /// A copy of the table's state for one tunnel and its sessions.
@@ -14,8 +13,6 @@ pub struct TunnelSnapshot {
     pub row: Arc<TunnelRow>,
     /// The rows of its sessions, sorted by ID.
     pub sessions: Vec<Arc<SessionRow>>,
-    /// The optional, tagged values (extensions) that the table stores with the tunnel and with each session.
-    pub extensions: ExtensionLists,
     /// The generation (a fencing token) under which the table now accepts changes.
     pub generation: Generation,
     /// Session IDs that must not be reused yet, each with the time of its release on the table's replicated
@@ -32,10 +29,7 @@ impl TunnelSnapshot {
         // Prefetch the reference counts: these cache misses overlap, whereas those of the clones below would
         // not.
         found.sessions().for_each(|(_, row)| _ = std::hint::black_box(Arc::strong_count(row)));
-        let lists = found.sessions_with_extensions().map(|(id, _, list)| (Some(id), list));
-        let lists = lists.chain([(None, found.extensions())]).filter(|(_, list)| !list.is_empty());
         Some(Self {
-            extensions: lists.map(|(id, list)| (id, list.clone())).collect(),
             row: found.row().clone(),
             sessions: found.sessions().map(|(_, row)| row.clone()).collect(),
             generation: table.current_generation(found.row()),

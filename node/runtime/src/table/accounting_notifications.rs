@@ -162,8 +162,8 @@ fn schedule_session(interims: &mut InterimScheduler, now_ms: u64, ids: SessionId
     let Some(ppp) = &row.ppp else { return };
     let session = ScheduleParams {
         name: &row.acct_session_id,
-        opened_ms: ppp.opened_table_ms(),
-        interval_s: ppp.interim_interval,
+        opened_ms: ppp.opened.unwrap_or_default().table_ms,
+        interval_s: row.grant.interim_interval_s(),
         families: ppp.open_protocols(),
     };
     interims.put(now_ms, ids, &session);

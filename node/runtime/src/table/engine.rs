@@ -17,9 +17,8 @@ use std::time::Duration;
 
 use holdfast_cluster::commands::Command;
 use holdfast_cluster::commands::command::Kind;
-use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::limits::SESSIONS_MAX;
-use holdfast_cluster::records::{Reason, SessionRow, Vrf, Why};
+use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_cluster::replica::{Output, ProposeError, Replica, ReplicaError};
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{ApplyResult, Effect, Epoch, NodeId, panics};
@@ -190,8 +189,8 @@ impl TableEngine {
     /// An entry cannot be applied. The node must stop.
     pub fn step(&mut self, now: Duration) -> Result<EngineStepResult, ReplicaError> {
         self.start_sequencing();
-        if let Some((output, extensions)) = self.replica.poll_output_and_extensions() {
-            self.on_output(now, &output, &extensions);
+        if let Some(output) = self.replica.poll_output() {
+            self.on_output(now, &output);
             return Ok(EngineStepResult::Output(output));
         }
         self.handed_out = self.replica.table().applied();
@@ -269,11 +268,11 @@ impl TableEngine {
         }
     }
 
-    fn on_output(&mut self, now: Duration, output: &Output, list: &Extensions) {
+    fn on_output(&mut self, now: Duration, output: &Output) {
         match output {
             Output::Effect(effect) => {
                 panics::note_effect(effect);
-                self.on_effect(now, effect, list);
+                self.on_effect(now, effect);
                 panics::note_done();
             }
             Output::Applied { token, result } => self.on_proposal_result(*token, result),
@@ -329,7 +328,7 @@ impl TableEngine {
         }
     }
 
-    fn on_effect(&mut self, now: Duration, effect: &Effect, list: &Extensions) {
+    fn on_effect(&mut self, now: Duration, effect: &Effect) {
         if let Effect::GroupTaken { group, owner, epoch } = effect {
             self.on_group_taken(*group, *owner, *epoch);
         }
@@ -340,7 +339,7 @@ impl TableEngine {
         self.note_stop_time(effect);
         self.published.accounting.pending_stops.apply_effect(self.replica.table(), effect);
         let created = self.created_tunnel(effect);
-        self.forwarding.apply(now, effect, list, self.replica.table());
+        self.forwarding.apply(now, effect, self.replica.table());
         // Start the actor here, and not on the proposal's result, which never arrives if the commit outlasts
         // the replica's timeout.
         if let Some(tunnel) = created.filter(|_| self.published.restores_enabled.load(Relaxed)) {
@@ -351,7 +350,7 @@ impl TableEngine {
         if let Effect::SessionRemoved { tunnel, row, reason, .. } = effect {
             self.metrics.count(Counter::SessionsClosed);
             if SessionKind::of(row).is_listed() {
-                self.record_ended_call(*tunnel, row, list, reason.clone());
+                self.record_ended_call(*tunnel, row, reason.clone());
             }
         }
         if let Effect::SessionChanged { tunnel, session, row, before_open: false, after_open: true } = effect
@@ -361,7 +360,7 @@ impl TableEngine {
         if let Effect::SessionReplaced { tunnel, session, row } = effect {
             self.metrics.count(Counter::SessionsReplaced);
             let reason = reason::of(Why::Replaced, "");
-            self.record_ended_call(*tunnel, row, list, Some(Arc::new(reason)));
+            self.record_ended_call(*tunnel, row, Some(Arc::new(reason)));
             let input = ShardInput::Replaced { tunnel: *tunnel, session: *session };
             self.shard_of(*tunnel).send(input);
         }
@@ -397,18 +396,12 @@ impl TableEngine {
         }
     }
 
-    fn record_ended_call(
-        &self,
-        tunnel: TunnelId,
-        row: &Arc<SessionRow>,
-        list: &Extensions,
-        reason: Option<Arc<Reason>>,
-    ) {
+    fn record_ended_call(&self, tunnel: TunnelId, row: &Arc<SessionRow>, reason: Option<Arc<Reason>>) {
         let table = self.replica.table();
         let lac = self.forwarding.directory().tunnel(tunnel);
         let over = EndedCall {
-            vrf: list.get().map(|vrf: Vrf| vrf.name).unwrap_or_default(),
-            unverified: list.get().map(Box::new),
+            vrf: row.grant.vrf.as_ref().map(|vrf| vrf.name.clone()).unwrap_or_default(),
+            unverified: row.grant.unverified.clone(),
             tunnel,
             lac: lac.map(|lac| (lac.peer, lac.host_name)),
             row: self.forwarding.routed(row),

@@ -4,7 +4,6 @@
 mod decoding;
 pub(super) mod dns_servers;
 mod ethernet;
-mod extension_indexes;
 pub mod filter_sets;
 pub mod implied_table;
 pub mod inter_node;
@@ -20,13 +19,12 @@ mod table_pauses;
 pub(super) mod trunk_ownership;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_aaa::{Filters, Pools, PrefixAllocator};
-use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::{Reason, SessionRow, TunnelRow, TunnelState};
 use holdfast_cluster::{Effect, Initiator, Table};
 use holdfast_config::Config;
@@ -53,11 +51,12 @@ use trunk_ownership::TrunkOwnership;
 
 /// The rate limits of a session.
 pub fn limits(row: &SessionRow) -> RateLimits {
-    match row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) {
-        Some(service) if row.is_ethernet() => {
+    let service = &row.grant.service;
+    match row.is_ethernet() {
+        true => {
             RateLimits::policed((service.rate_up, service.burst_up), (service.rate_down, service.burst_down))
         }
-        _ => line_percent_and_overhead::limits(row),
+        false => line_percent_and_overhead::limits(row),
     }
 }
 
@@ -101,8 +100,6 @@ pub struct ForwardingUpdater {
     trunk_owners: TrunkOwnership,
     /// See [`Self::take_undecodable`].
     undecodable: u64,
-    /// The last valid list of a tunnel, and of a session. Most rows have the same, which need not be decoded again.
-    valid_lists: [Extensions; 2],
 }
 
 impl ForwardingUpdater {
@@ -129,7 +126,6 @@ impl ForwardingUpdater {
             combinations,
             dns_servers: DnsServerLists::default(),
             undecodable: 0,
-            valid_lists: Default::default(),
             applied: 0,
             now: Duration::ZERO,
             pauses: Default::default(),
@@ -197,7 +193,7 @@ impl ForwardingUpdater {
     pub fn regroup(&mut self, sessions: &[SessionIds]) {
         for (tunnel, session) in sessions {
             if let Some(facts) = self.directory.session(*tunnel, *session) {
-                self.put_session((*tunnel, *session), &facts.row, &facts.extensions);
+                self.put_session((*tunnel, *session), &facts.row);
             }
         }
     }
@@ -217,24 +213,12 @@ impl ForwardingUpdater {
         &self.directory
     }
 
-    /// Applies one change of the table. `list` has the extensions of the changed row.
-    pub(super) fn apply(&mut self, now: Duration, effect: &Effect, list: &Extensions, table: &Table) {
+    /// Applies one change of the table.
+    pub(super) fn apply(&mut self, now: Duration, effect: &Effect, table: &Table) {
         (self.now, self.applied) = (now, table.applied());
-        match effect {
-            Effect::TunnelChanged { tunnel, row } => self.prepare_tunnel(*tunnel, row, list, table),
-            Effect::SessionChanged { tunnel, session, row, .. } => {
-                self.prepare_session((*tunnel, *session), row, list);
-                return self.put_session((*tunnel, *session), row, list);
-            }
-            Effect::RecordQueued { sequence } => self.directory.nas().put_record(table, *sequence),
-            _ => {}
+        if let Effect::TunnelChanged { tunnel, row } = effect {
+            self.prepare_tunnel(*tunnel, row, table);
         }
-        self.apply_to_indexes(now, effect, table.applied());
-    }
-
-    /// Applies a change that leaves the extensions as they are. `applied` is the table's applied log index.
-    fn apply_to_indexes(&mut self, now: Duration, effect: &Effect, applied: u64) {
-        (self.now, self.applied) = (now, applied);
         match effect {
             Effect::TunnelChanged { tunnel, row } if self.directory.is_unchanged(*tunnel, row) => {
                 self.directory.update_sequence_numbers(*tunnel, row)
@@ -242,8 +226,8 @@ impl ForwardingUpdater {
             Effect::TunnelChanged { tunnel, row } => self.put_tunnel(*tunnel, row),
             Effect::TunnelRemoved { tunnel, free_from_ms } => self.remove_tunnel(*tunnel, *free_from_ms),
             Effect::SessionChanged { tunnel, session, row, .. } => {
-                let known = self.directory.session(*tunnel, *session).map(|entry| entry.extensions);
-                self.put_session((*tunnel, *session), row, &known.unwrap_or_default());
+                self.prepare_session((*tunnel, *session), row);
+                self.put_session((*tunnel, *session), row);
             }
             Effect::SessionRemoved { tunnel, session, row, reason } => {
                 self.record_site_session_end((*tunnel, *session), row, reason.as_ref());
@@ -267,14 +251,9 @@ impl ForwardingUpdater {
         }
     }
 
-    fn prepare_tunnel(&mut self, id: TunnelId, row: &TunnelRow, list: &Extensions, table: &Table) {
-        self.directory.nas().put((id, None), list);
-        self.check_tunnel(id, row, list, table);
-    }
-
-    fn prepare_session(&mut self, ids: SessionIds, row: &SessionRow, list: &Extensions) {
-        self.index_extensions(ids, row, list);
-        self.check_row((ids.0, Some(ids.1)), row.check_encoding(), list);
+    fn prepare_tunnel(&mut self, id: TunnelId, row: &TunnelRow, table: &Table) {
+        self.directory.nas().put((id, None), row.notes.nas.as_deref());
+        self.check_tunnel(id, row, table);
     }
 
     fn remove_tunnel(&mut self, tunnel: TunnelId, free_from_ms: u64) {
@@ -382,15 +361,6 @@ pub(super) fn sessions_of(group: Group) -> std::ops::RangeInclusive<SessionIds> 
         ids.expect("neither is zero")
     };
     ids(first, 1)..=ids(first | 0xff, u16::MAX)
-}
-
-/// The subscriber's own IPv4 address.
-pub fn address(row: &SessionRow) -> Option<Ipv4Addr> {
-    let prefixes = &row.ppp.as_ref()?.addresses;
-    prefixes.iter().find_map(|prefix| match prefix.ip()? {
-        IpAddr::V4(address) if prefix.length == 32 => Some(address),
-        IpAddr::V4(_) | IpAddr::V6(_) => None,
-    })
 }
 
 #[cfg(test)]

@@ -6,8 +6,6 @@ use holdfast_protocol::TunnelId;
 use holdfast_telemetry::logging::EscapedText;
 use ipnet::Ipv6Net;
 
-use super::forwarding::address;
-
 const LOG_TARGET: &str = "holdfast::table::online";
 
 /// Logs that a subscriber is online. The IDs are plain fields, because a span would cost as much as the log
@@ -20,7 +18,7 @@ pub fn log_online(tunnel: TunnelId, lac: &[u8], row: &SessionRow) {
 pub fn log_online_as(tunnel: TunnelId, lac: &[u8], row: &SessionRow, unverified: Option<&str>) {
     let Some(ppp) = &row.ppp else { return };
     let shown = |net: Option<Ipv6Net>| net.map_or_else(String::new, |net| net.to_string());
-    let address = address(row).map_or_else(String::new, |address| address.to_string());
+    let address = row.grant.ipv4_address().map_or_else(String::new, |address| address.to_string());
     let [link, delegated] = prefixes_of_row(row).map(shown);
     tracing::info!(
         target: LOG_TARGET,

@@ -323,7 +323,7 @@ mod tests {
 
     #[test]
     fn outage_right_after_the_first_tick_is_detected() {
-        assert_eq!(outage_seen_from(&table_after(&[0])), Some(AuditDue::new(0, OUTAGE_MS)));
+        assert_eq!(outage_seen_from(&table_after(&[0])), Some(AuditDue { since_ms: 0, begun_ms: OUTAGE_MS }));
     }
 
     #[test]

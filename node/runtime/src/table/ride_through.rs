@@ -56,7 +56,7 @@ impl SharedRideThroughState {
 
     /// The audit that a tunnel is undergoing or is about to undergo.
     pub(crate) fn audit_of(&self, table: &Table, tunnel: TunnelId) -> Option<AuditDue> {
-        let mark = table.tunnel(tunnel).and_then(|tunnel| tunnel.extensions().get());
+        let mark = table.tunnel(tunnel).and_then(|tunnel| tunnel.row().notes.audit_due);
         mark.into_iter().chain(self.recent_outage(table.elapsed_ms())).reduce(liveness_audit::merge)
     }
 
@@ -66,7 +66,7 @@ impl SharedRideThroughState {
         let missed_ms = elapsed_ms.saturating_sub(table.now_ms());
         let outage_ms = missed_ms.saturating_sub(state.missed_ms.replace(missed_ms).unwrap_or(missed_ms));
         if Duration::from_millis(outage_ms) >= DELAY {
-            state.outage = Some(AuditDue::new(elapsed_ms - outage_ms, elapsed_ms));
+            state.outage = Some(AuditDue { since_ms: elapsed_ms - outage_ms, begun_ms: elapsed_ms });
         }
     }
 }

@@ -124,7 +124,12 @@ mod tests {
     fn node(last_rx_s: Option<u64>, reported_s: u64) -> AccountingStopTimes {
         let (times, last_rx) =
             (AccountingStopTimes::default(), last_rx_s.map(|at| Duration::from_secs(1_000 + at)));
-        times.record_removal("a", AuditDue::new(100_000, 400_000), reported_s * 1_000, last_rx);
+        times.record_removal(
+            "a",
+            AuditDue { since_ms: 100_000, begun_ms: 400_000 },
+            reported_s * 1_000,
+            last_rx,
+        );
         times
     }
 
@@ -146,7 +151,7 @@ mod tests {
         let (successor, listeners) = (Arc::new(AccountingStopTimes::default()), TopicListeners::default());
         listeners.listen(Topic::LastHeard, successor.clone());
         assert!(listeners.take(NodeId::new(3), &encode([("a", 420_000)].into_iter())[0]));
-        successor.record_removal("a", AuditDue::new(100_000, 450_000), 90_000, None);
+        successor.record_removal("a", AuditDue { since_ms: 100_000, begun_ms: 450_000 }, 90_000, None);
         assert_eq!(successor.end_ms(NOW, "a"), Some(420_000));
     }
 

@@ -36,7 +36,7 @@ pub(super) fn warnings(config: &Config) -> Result<Vec<String>, ClientError> {
 fn warning(config: &Config, session: &SessionInfo) -> Option<String> {
     let address: Ipv4Addr = session.address.as_ref()?.parse().ok()?;
     let network: Ipv4Net = session.routes.last()?.parse().ok()?;
-    let is_lost = network.contains(&address) && holdfast_lns::rows::netmask::is_wide(network);
+    let is_lost = network.contains(&address) && holdfast_lns::rows::grant_row::is_wide_netmask(network);
     (is_lost && !config.login.routes_netmask(network)).then(|| {
         format!(
             "the upgrade withdraws the route {network} of {} ({address}), unless it comes from a Framed-Route; if such \

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use holdfast_cluster::records::{SessionRow, Silence};
+use holdfast_cluster::records::SessionRow;
 use holdfast_control::engine::session_commands;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -66,7 +66,7 @@ impl Process {
         let shared = &self.runtime.shared;
         let lines = own.iter().filter(|ids| shared.directory.customer_lines().multi_line(**ids).is_some());
         for (tunnel, session) in lines {
-            let silence = rng.happens(500).then(|| Silence::new(1));
+            let silence = rng.happens(500).then_some(1);
             shared.command_tunnel(*tunnel, TunnelCommand::MarkLines(vec![*session], silence));
         }
     }

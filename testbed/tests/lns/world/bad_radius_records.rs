@@ -43,7 +43,7 @@ impl World {
         match self.rng.next_u64() % 9 {
             0 => grant.address = self.random_used_address().map(|(address, _)| address).or(grant.address),
             1 => grant.address = Some(shared),
-            2 => grant.profile.identity.classes = vec![vec![0; TOO_LARGE]],
+            2 => grant.profile.grant.classes = vec![vec![0; TOO_LARGE]],
             3 => grant.replaces = self.random_used_address().map(|(_, holder)| holder),
             4 => grant.replaces = Some(SessionKey::new(key.0, key.1)),
             5 => grant.delegated_prefix = prefix("2001:db8:5::/56"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_cluster::records::{Identity, NcpRow, SessionRow, TunnelRow};
+use holdfast_cluster::records::{Identity, NcpRow, Opened, SessionRow, TunnelRow};
 use holdfast_cluster::table::PendingRecord;
 use holdfast_protocol::TunnelId;
 
@@ -25,28 +25,30 @@ fn test_address(last: u8) -> Option<SocketAddress> {
 }
 
 fn session() -> SessionRow {
-    let ipv6cp =
-        NcpRow { protocol: 0x8057, open: true, peer: vec![0, 0, 0, 0, 0, 0, 0, 9], ..NcpRow::default() };
+    let ipv6cp = NcpRow { open: true, peer: vec![0, 0, 0, 0, 0, 0, 0, 9], ..NcpRow::default() };
     let net = |text: &str| holdfast_lns::rows::grant_row::prefix(text.parse().expect("a network"));
     let ppp = PppRow {
         user: b"ann".to_vec(),
-        ncps: vec![ipv6cp],
+        ipv6cp: Some(Box::new(ipv6cp)),
+        opened: Some(Opened { table_ms: 5_000, elapsed_ms: 5_000 }),
+        ..PppRow::default()
+    };
+    let grant = Grant {
         addresses: vec![
             Prefix::host([100, 64, 0, 2].into()),
             net("2001:db8:1::/64"),
             net("2001:db8:100::/56"),
         ],
         classes: vec![b"gold".to_vec(), b"x".to_vec()],
-        opened_ms: 5_000,
         link_prefix: Some(net("2001:db8:1::/64")),
         delegated_prefix: Some(net("2001:db8:100::/56")),
-        identity: Some(Identity {
+        identity: Identity {
             accounted_user: b"ann@isp".to_vec(),
             chargeable_user: b"cui".to_vec(),
             server_group: "isp".into(),
             ..Identity::default()
-        }),
-        ..PppRow::default()
+        },
+        ..Grant::default()
     };
     SessionRow {
         session_id: 7,
@@ -58,6 +60,7 @@ fn session() -> SessionRow {
         acct_session_id: "0000002a00000000deadbeef".into(),
         nas_port: 0x0301_0007,
         ppp: Some(ppp),
+        grant,
         ..SessionRow::default()
     }
 }
@@ -65,6 +68,7 @@ fn session() -> SessionRow {
 fn pending_record(kind: AccountingKind) -> Arc<PendingRecord> {
     Arc::new(PendingRecord {
         sequence: 1,
+        nas: None,
         kind,
         event_ms: 65_999,
         event_elapsed_ms: 0,
@@ -139,7 +143,7 @@ fn switched_session_is_reported_as_tunnel_link_if_configured() {
         };
         assert_eq!(status(&linked, &record), Some(of_ours));
         let next_lns = NextLnsRow { name: "shops".into(), endpoint: test_address(7) };
-        record.session = Arc::new(SessionRow { next_lns: Some(next_lns), ..session() });
+        record.session = Arc::new(SessionRow { next_lns: Some(Box::new(next_lns)), ..session() });
         assert_eq!(status(&nas(), &record), Some(of_ours));
         assert_eq!(status(&linked, &record), Some(of_others));
     }
@@ -197,7 +201,7 @@ fn s_161_stop_has_gigawords_terminate_cause_and_session_time() {
 fn session_time_includes_cluster_downtime() {
     let mut stop = PendingRecord::clone(&pending_record(AccountingKind::Stop));
     let mut session = session();
-    session.ppp.as_mut().expect("PPP is up").opened_elapsed_ms = 10_000;
+    session.ppp.as_mut().expect("PPP is up").opened.get_or_insert_default().elapsed_ms = 10_000;
     stop.event_elapsed_ms = 3_610_000;
     stop.session = Arc::new(session);
     let attrs = encoded_attributes(&Request::Pending(Arc::new(stop), Some(traffic())));
@@ -252,7 +256,7 @@ fn record_encoding_is_deterministic() {
 #[test]
 fn oversized_record_error_names_the_attribute() {
     let mut session = session();
-    session.ppp.as_mut().expect("PPP is up").classes = vec![vec![1; MAX_VALUE_LEN]; 16];
+    session.grant.classes = vec![vec![1; MAX_VALUE_LEN]; 16];
     let record = PendingRecord {
         session: Arc::new(session),
         ..PendingRecord::clone(&pending_record(AccountingKind::Start))
@@ -265,8 +269,7 @@ fn oversized_record_error_names_the_attribute() {
 #[test]
 fn local_user_record_uses_login_name_and_omits_missing_attributes() {
     let mut session = session();
-    let ppp = session.ppp.as_mut().expect("PPP is up");
-    (ppp.identity, ppp.link_prefix, ppp.delegated_prefix) = (None, None, None);
+    (session.grant.identity, session.grant.link_prefix, session.grant.delegated_prefix) = Default::default();
     session.calling_number = vec![b'1'; 1_000];
     session.tx_speed = 0;
     let record = PendingRecord {

@@ -32,6 +32,7 @@ pub(super) fn pending_record(
 ) -> Arc<PendingRecord> {
     Arc::new(PendingRecord {
         sequence,
+        nas: None,
         kind,
         event_ms: sequence * 10,
         event_elapsed_ms: 0,

@@ -113,7 +113,7 @@ impl AddressAttributeReader {
 
     /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
     pub(crate) fn finish(self, profile: &mut SubscriberProfile, findings: &mut [AttributeResult<'_>]) {
-        profile.service.mtu = self.mtu;
+        profile.grant.service.mtu = self.mtu.into();
         if let Some((address, index)) = self.address6
             && !set_address6(profile, address)
         {

@@ -84,6 +84,7 @@ fn login(more: &str, attributes: &[RawAttribute<'_>]) -> LoginResult {
             policies: &policies,
             settings: &config.aaa.attributes,
             time: dates::WallTime { unix_s: NOW_UNIX_S, zone: dates::UTC },
+            ..AttributeContext::default()
         },
     };
     let reading = read(&Packet::parse(&bytes).expect("well-formed"), &request);
@@ -108,13 +109,13 @@ impl LoginResult {
 
     /// Returns the downstream and upstream rates in kbit/s.
     fn rates(&self) -> (u64, u64) {
-        let service = &self.accepted().service;
+        let service = &self.accepted().grant.service;
         (service.rate_down / 1_000, service.rate_up / 1_000)
     }
 
     /// Whether the subscriber can send to port 25 of this address, and receive from it.
     fn passes(&self, far: &str) -> (bool, bool) {
-        let service = &self.accepted().service;
+        let service = &self.accepted().grant.service;
         let set =
             Filters::new(&self.config.filters, &Filters::default()).set(&service.filters, &service.rules);
         let Ok(FilterSet::Filters(filters)) = set else { panic!("{service:?}") };
@@ -162,7 +163,7 @@ fn a_named_access_list_applies_in_its_direction() {
         assert_eq!(login.passes(INTERNET6), expected, "IPv6 cannot bypass the filter: {sent:?}");
     }
     let both = login("", &[cisco_av_pair("ip:inacl=garden"), cisco_av_pair("ip:outacl=garden")]);
-    assert_eq!(both.accepted().service.filters, ["garden"]);
+    assert_eq!(both.accepted().grant.service.filters, ["garden"]);
 }
 
 #[test]
@@ -477,7 +478,7 @@ fn switched_session_ignores_attributes_for_local_service() {
         cisco_av_pair("ip:vrf-id=a"),
     ];
     let switched = login(FORWARD, &sent);
-    assert_eq!((switched.accepted().next.len(), switched.accepted().session_timeout_s), (1, 60));
+    assert_eq!((switched.accepted().next.len(), switched.accepted().grant.session_timeout_s()), (1, 60));
     assert_eq!(switched.reported, ["Framed-IP-Address", "Filter-Id", "Cisco-AVPair ip:vrf-id"]);
     assert!(login("", &sent[..2]).profile.is_err(), "Outbound-User is for switching only");
 }
@@ -493,7 +494,8 @@ fn a_prefix_of_128_bits_is_an_address() {
 
 #[test]
 fn number_of_an_access_list_is_no_rate_unless_a_rate_attribute_says_so() {
-    let rate = |more, id: &str| login(more, &[(0, 11, id.as_bytes())]).profile.map(|it| it.service.rate_down);
+    let rate =
+        |more, id: &str| login(more, &[(0, 11, id.as_bytes())]).profile.map(|it| it.grant.service.rate_down);
     for number in ["1", "150", "199", "1300", "2699"] {
         assert_matches!(rate("", number), Err(why) if why.contains(number));
     }

@@ -34,7 +34,6 @@ pub(super) fn read(findings: &mut [AttributeResult<'_>], request: &AccessRequest
         let why = if is_local { THIS_LNS } else { SWITCHING_DISABLED };
         let names_lns = |finding: &&mut AttributeResult<'_>| {
             finding.item.action == Action::Tunnel(TunnelAttribute::ForeignName)
-                || finding.item.name.key() == "vpdn:vpdn-group"
         };
         match last_endpoints.or_else(|| findings.iter().position(names_lns)).filter(|_| !is_local) {
             Some(index) => findings[index].outcome = Outcome::Rejected(OTHER_LNS),

@@ -3,7 +3,8 @@
 use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 
-use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, ServiceSettings};
+use holdfast_cluster::records::Service;
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment};
 use ipnet::IpNet;
 use proptest::prelude::*;
 
@@ -75,8 +76,8 @@ fn net(text: &str) -> IpNet {
 fn empty_accept_assigns_from_the_default_pool() {
     let profile = accept(|_| {}).expect("accepted");
     assert_eq!(profile.ipv4, Some(AddressAssignment::Pool(None)));
-    assert_eq!((profile.user.as_str(), profile.identity.server_group.as_str()), ("bob", "main"));
-    assert_eq!(profile.service, ServiceSettings::default());
+    assert_eq!((profile.user.as_str(), profile.grant.identity.server_group.as_str()), ("bob", "main"));
+    assert_eq!(profile.grant.service, Service::default());
 }
 
 // This test is long because one reply contains all known attributes.
@@ -113,14 +114,18 @@ fn all_known_reply_attributes_are_applied() {
     let expected = [(net("192.168.5.0/24"), 7), (net("172.16.0.0/16"), 0), (net("2001:db8:5::/48"), 3)];
     assert_eq!(routes, expected);
     assert_eq!(profile.network.map(IpNet::V4), Some(net("10.0.0.8/29")));
-    assert_eq!(profile.service.filters, ["customers"]);
+    assert_eq!(profile.grant.service.filters, ["customers"]);
     assert_eq!(
-        (profile.service.rate_down, profile.service.rate_up, profile.service.mtu),
+        (profile.grant.service.rate_down, profile.grant.service.rate_up, profile.grant.service.mtu),
         (20_000_000, 5_000_000, 1400)
     );
     assert_eq!(profile.message, b"welcome");
     assert_eq!(
-        (profile.session_timeout_s, profile.idle_timeout_s, profile.interim_interval_s),
+        (
+            profile.grant.session_timeout_s(),
+            profile.grant.idle_timeout_s(),
+            profile.grant.interim_interval_s()
+        ),
         (3600, 600, 300)
     );
     assert_eq!(profile.max_sessions, None, "Port-Limit is about the links of a bundle");
@@ -130,9 +135,9 @@ fn all_known_reply_attributes_are_applied() {
     assert_eq!(profile.delegated_prefix, fixed("2001:db8:100::/56"));
     assert_eq!(profile.dns, [Ipv4Addr::new(10, 0, 0, 53), Ipv4Addr::new(10, 0, 0, 54)]);
     assert_eq!(profile.dns6.len(), 1);
-    let identity = &profile.identity;
+    let identity = &profile.grant.identity;
     assert_eq!(identity.accounted_user, b"bob@isp");
-    assert_eq!(identity.classes, [b"c1".to_vec(), b"c2".to_vec()]);
+    assert_eq!(profile.grant.classes, [b"c1".to_vec(), b"c2".to_vec()]);
     assert_eq!((identity.state.as_slice(), identity.chargeable_user.as_slice()), (&b"st"[..], &b"cui"[..]));
     assert_eq!(identity.termination_action, 1);
 }
@@ -173,7 +178,7 @@ fn vendor_rate_attributes_are_applied() {
                 b.vendor(vendor, *kind, value);
             }
         });
-        profile.map(|profile| (profile.service.rate_up, profile.service.rate_down))
+        profile.map(|profile| (profile.grant.service.rate_up, profile.grant.service.rate_down))
     };
     let mega = &1_000_000_u32.to_be_bytes()[..];
     let two_thousand = &2_000_u32.to_be_bytes()[..];
@@ -210,11 +215,18 @@ fn s_156_zero_timeouts_are_unlimited_and_short_interims_are_raised() {
         b.u32(27, 0).u32(28, 0).u32(85, 1);
     })
     .expect("accepted");
-    assert_eq!((profile.session_timeout_s, profile.idle_timeout_s, profile.interim_interval_s), (0, 0, 60));
+    assert_eq!(
+        (
+            profile.grant.session_timeout_s(),
+            profile.grant.idle_timeout_s(),
+            profile.grant.interim_interval_s()
+        ),
+        (0, 0, 60)
+    );
     let none = accept(|b| {
         b.u32(85, 0);
     });
-    assert_eq!(none.expect("accepted").interim_interval_s, 0);
+    assert_eq!(none.expect("accepted").grant.interim_interval_s(), 0);
 }
 
 /// A function that writes the reply, and the expected start of the error message.
@@ -345,7 +357,7 @@ fn rejects_and_challenges_refuse_the_login_with_their_message() {
 fn nas_filter_rules_are_reassembled_and_validated() {
     let (first, second) = ("permit in tcp from any to 192.0.2.1 80", "deny in ip from any to any");
     let rules = |fill: &dyn Fn(&mut Builder)| match decide(Code::ACCESS_ACCEPT, &request_info(), fill) {
-        Ok(LoginDecision::Accept(profile)) => Ok(profile.service.rules),
+        Ok(LoginDecision::Accept(profile)) => Ok(profile.grant.service.rules),
         Ok(other) => panic!("{other:?}"),
         Err(wrong) => Err(wrong.to_string()),
     };
@@ -449,16 +461,16 @@ fn framed_ipv6_address_is_split_into_prefix_and_interface_id() {
 
 #[test]
 fn vendor_filter_and_policy_attributes_are_applied() {
-    let service = |write: &dyn Fn(&mut Builder)| accept(write).map(|profile| profile.service);
+    let service = |write: &dyn Fn(&mut Builder)| accept(write);
     for (vendor, up, down) in [(4874, 10, 11), (4874, 106, 107), (9, 57, 58)] {
         let service = service(&|b| _ = b.vendor(vendor, up, b"garden").vendor(vendor, down, b"garden"));
-        assert_eq!(service.expect("accepted").filters, ["garden"]);
+        assert_eq!(service.expect("accepted").grant.service.filters, ["garden"]);
         let service = self::accept(|b| _ = b.vendor(vendor, up, b"in").vendor(vendor, down, b"out"));
-        assert_eq!(service.expect("accepted").service.filters, ["in", "out"]);
+        assert_eq!(service.expect("accepted").grant.service.filters, ["in", "out"]);
     }
     for (up, down) in [(37, 38), (55, 56)] {
         let named = service(&|b| _ = b.vendor(9, up, b"fast").vendor(9, down, b"slow")).expect("accepted");
-        assert_eq!((named.policy.as_str(), named.policy_down.as_str()), ("fast", "slow"));
+        assert_eq!((named.grant.service.policy.as_str(), named.policy_down.as_str()), ("fast", "slow"));
     }
     for (pair, expected) in [
         (&b"ip:sub-qos-policy-in=fast"[..], ("fast", "")),
@@ -467,6 +479,6 @@ fn vendor_filter_and_policy_attributes_are_applied() {
         (b"lcp:interface-config#1=service-policy output fast", ("", "fast")),
     ] {
         let named = service(&|b| _ = b.vendor(9, 1, pair)).expect("accepted");
-        assert_eq!((named.policy.as_str(), named.policy_down.as_str()), expected);
+        assert_eq!((named.grant.service.policy.as_str(), named.policy_down.as_str()), expected);
     }
 }

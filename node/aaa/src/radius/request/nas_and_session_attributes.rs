@@ -91,7 +91,7 @@ pub(crate) fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts:
     if row.tx_speed > 0 {
         packet.text(attribute::CONNECT_INFO, &format!("{}/{}", row.tx_speed, row.rx_speed));
     }
-    access_line::append_attributes(packet, row.line_attributes());
+    access_line::append_attributes(packet, row.line.iter());
     tunnel_attributes(packet, facts);
 }
 

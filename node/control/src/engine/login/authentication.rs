@@ -145,6 +145,7 @@ fn on_reply(
             policies: &policies,
             settings: &config.aaa.attributes,
             time: shared.wall_time(),
+            table_version: shared.table.published().version(),
         },
     };
     let mut reading = reply::read(&packet, &info);
@@ -156,7 +157,7 @@ fn on_reply(
         && packet.first(attribute::USER_NAME).is_none()
     {
         let name = Some(config.login.radius_name(&request.name)).filter(|name| *name != request.name);
-        profile.identity.accounted_user = name.unwrap_or_default();
+        profile.grant.identity.accounted_user = name.unwrap_or_default();
     }
     if reading.findings.iter().any(|finding| finding.outcome != Outcome::Applied) {
         let _span = span();

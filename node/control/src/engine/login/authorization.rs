@@ -8,6 +8,7 @@ mod ipv4_address;
 use std::net::Ipv4Addr;
 
 use holdfast_aaa::address_conflict::DisplacedSession;
+use holdfast_aaa::policy::sources;
 use holdfast_aaa::{AllocationError, FixedAddressClaim};
 use holdfast_cluster::records::Why;
 use holdfast_lns::rows::service_sources::Origin;
@@ -82,7 +83,7 @@ pub(crate) fn grant(
         end_pending(shared, displaced.session);
     }
     let inherits = reused_networks(shared, space.id(), &granted.user, address, prefixes);
-    shared.metrics.count(if granted.unverified.is_some() {
+    shared.metrics.count(if granted.grant.unverified.is_some() {
         Counter::UnverifiedLogins
     } else {
         Counter::AuthAccepted
@@ -131,9 +132,13 @@ fn apply_policies(
     span: &impl Fn() -> EnteredSpan,
 ) -> Result<(), LoginDenial> {
     let count = |unknown: &str| super::ignored_attribute_log::count_unknown_name(shared, unknown);
-    let origin = if granted.unverified.is_some() { Origin::Lac } else { Origin::User };
-    super::extensions::complete(shared, granted, origin);
-    let completed = shared.subscribers.policies.load().complete_login(granted);
+    let policies = shared.subscribers.policies.load();
+    sources::store(
+        &policies,
+        granted,
+        if granted.grant.unverified.is_some() { Origin::Lac } else { Origin::User },
+    );
+    let completed = policies.complete_login(granted);
     let unknown = completed.map_err(|unknown| {
         count(&unknown.0);
         LoginDenial::new("Service not available", Why::Misconfigured, unknown.to_string())
@@ -141,7 +146,7 @@ fn apply_policies(
     for unknown in unknown {
         let _span = span();
         count(&unknown);
-        let fallback = &granted.service.policy;
+        let fallback = &granted.grant.service.policy;
         throttled!(warn, user = %EscapedText(name), "the configuration has no [[policy]] or [[filter]] \
             {unknown:?}; the subscriber gets the fallback policy {fallback:?}");
     }

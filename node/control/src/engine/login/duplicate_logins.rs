@@ -31,7 +31,7 @@ pub(crate) fn admit(
         LoginDenial::new("No address available", Why::Misconfigured, error.to_string())
     })?;
     match space.config.login.duplicate_of(&profile.user) {
-        _ if profile.line.granted.is_some() || profile.unverified.is_some() => Ok(None),
+        _ if profile.grant.multi_line.is_some() || profile.grant.unverified.is_some() => Ok(None),
         Duplicate::Allow => Ok(None),
         Duplicate::Replace => {
             let users = shared.subscribers.users.load();
@@ -39,7 +39,7 @@ pub(crate) fn admit(
             let mut earlier = spellings.iter().flat_map(|name| shared.directory.latest_of_user(name, ids));
             let earlier = earlier.find(|(_, facts)| {
                 let is_same = |user| users.same_user().matches(user, name);
-                facts.row.ethernet().is_none() && facts.row.user().is_some_and(is_same)
+                !facts.row.is_ethernet() && facts.row.user().is_some_and(is_same)
             });
             Ok(earlier.map(|((tunnel, session), facts)| SessionKey {
                 // The session table compares user names byte by byte, so skip its check if the earlier

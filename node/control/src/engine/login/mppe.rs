@@ -27,7 +27,7 @@ pub(crate) fn decide(
     tunnel: TunnelId,
     profile: &mut SubscriberProfile,
 ) -> Result<(), LoginDenial> {
-    let is_local = profile.identity.server_group.is_empty();
+    let is_local = profile.grant.identity.server_group.is_empty();
     let mode = match profile.mppe {
         Some(mode) if is_local => mode,
         mode => of_lac(shared, tunnel).max(mode.unwrap_or_default()),

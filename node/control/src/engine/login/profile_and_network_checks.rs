@@ -42,7 +42,7 @@ pub(crate) fn check(
                 shared.metrics.hit(Limit::OutsideNetworks);
                 Why::CallRefused
             }
-            _ if profile.identity.server_group.is_empty() => Why::Misconfigured,
+            _ if profile.grant.identity.server_group.is_empty() => Why::Misconfigured,
             _ => Why::RadiusUnusable,
         };
         LoginDenial::new("Service not available", why, error.to_string())

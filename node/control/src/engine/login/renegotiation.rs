@@ -3,9 +3,8 @@
 //! The call is one accounting session, with one bill, quota and history. A login that cannot continue that session
 //! ends the call, and the CPE's next call starts from zero.
 
-use holdfast_cluster::records::{PppRow, Why};
+use holdfast_cluster::records::{Grant, SessionRow, Why};
 use holdfast_lns::session::LoginDenial;
-use holdfast_lns::subscriber_profile::RadiusIdentity;
 use holdfast_telemetry::metrics::Counter;
 
 use crate::engine::ControlPlaneState;
@@ -13,10 +12,10 @@ use crate::engine::ControlPlaneState;
 /// Refuses another user name. Only the server knows whether two spellings mean one account, so they must be equal.
 pub(crate) fn check_user(
     shared: &ControlPlaneState,
-    before: &PppRow,
+    before: &SessionRow,
     name: &[u8],
 ) -> Result<(), LoginDenial> {
-    match before.user == name {
+    match before.user().unwrap_or_default() == name {
         true => Ok(()),
         // The text goes into the first user's history, so it must not name the second user.
         false => Err(denial(shared, "under another user name")),
@@ -26,13 +25,14 @@ pub(crate) fn check_user(
 /// Gives the new login the identity of the session's Start, by which the server finds the session's bill.
 pub(crate) fn keep_identity(
     shared: &ControlPlaneState,
-    before: &PppRow,
-    new: &mut RadiusIdentity,
+    before: &Grant,
+    new: &mut Grant,
 ) -> Result<(), LoginDenial> {
     // A local user's session has had no Start.
-    let Some(first) = before.identity.as_ref().filter(|first| !first.server_group.is_empty()) else {
+    let first = &before.identity;
+    if first.server_group.is_empty() {
         return Ok(());
-    };
+    }
     // Class also selects aggregate rates, and a new restriction must not be ignored.
     let config = shared.config.load();
     for pattern in config.aggregates.iter().flat_map(|aggregate| &aggregate.classes) {
@@ -42,9 +42,9 @@ pub(crate) fn keep_identity(
         }
     }
     new.classes.clone_from(&before.classes);
-    new.accounted_user.clone_from(&first.accounted_user);
-    new.chargeable_user.clone_from(&first.chargeable_user);
-    new.server_group.clone_from(&first.server_group);
+    new.identity.accounted_user.clone_from(&first.accounted_user);
+    new.identity.chargeable_user.clone_from(&first.chargeable_user);
+    new.identity.server_group.clone_from(&first.server_group);
     Ok(())
 }
 

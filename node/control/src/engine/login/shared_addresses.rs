@@ -13,7 +13,6 @@ use holdfast_lns::rows::grant_row;
 use holdfast_lns::session::LoginDenial;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::table::forwarding::address;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use ipnet::IpNet;
 
@@ -30,12 +29,12 @@ pub(crate) fn admit(
     name: &[u8],
     profile: &mut SubscriberProfile,
 ) -> Result<(), LoginDenial> {
-    profile.line.granted = setting(shared, name, profile);
+    profile.grant.multi_line = setting(shared, name, profile);
     check_bond(shared, ids, profile)?;
-    shared.directory.customer_lines().set_granted(ids, profile.line.granted.clone());
+    shared.directory.customer_lines().set_granted(ids, profile.grant.multi_line.clone());
     for net in fixed_networks(profile) {
         let others = Vec::from_iter(
-            shared.directory.customer_lines().holders(profile.vrf.id(), net).filter(|other| *other != ids),
+            shared.directory.customer_lines().holders(profile.vrf_id(), net).filter(|other| *other != ids),
         );
         let (lines, can_join) = (others.len(), joins(shared, ids, net, others.first().copied()));
         let why = match lines {
@@ -78,7 +77,8 @@ pub(crate) fn joins(
 pub(crate) fn rival(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) -> Option<SessionIds> {
     let directory = &shared.directory;
     let vrf = directory.vrfs().granted((tunnel, row.id()?));
-    let of_address = address(row).into_iter().flat_map(|address| directory.holders_in(vrf, address));
+    let of_address =
+        row.grant.ipv4_address().into_iter().flat_map(|address| directory.holders_in(vrf, address));
     let of_prefixes =
         prefixes_of_row(row).map(|prefix| shared.subscribers.lock_prefixes().of(vrf).user_of(prefix?));
     of_address
@@ -109,7 +109,7 @@ fn check_bond(
     ids: SessionIds,
     profile: &SubscriberProfile,
 ) -> Result<(), LoginDenial> {
-    if profile.line.granted.is_none() {
+    if profile.grant.multi_line.is_none() {
         return Ok(());
     }
     let is_sequenced =

@@ -79,7 +79,6 @@ mod tests {
                     row: Arc::default(),
                     sessions: vec![Arc::default(); sessions],
                     generation: Generation::new(1),
-                    extensions: Default::default(),
                     resting: Vec::new(),
                     replaced: Vec::new(),
                 };

@@ -370,7 +370,7 @@ mod tests {
             state: SessionState::Connected.into(),
             sequencing_required,
             ppp: Some(PppRow {
-                ncps: vec![NcpRow { protocol: 0x8021, open: true, ..NcpRow::default() }],
+                ipcp: Some(Box::new(NcpRow { open: true, ..NcpRow::default() })),
                 ..PppRow::default()
             }),
             ..SessionRow::default()

@@ -17,7 +17,10 @@ impl SessionEngine {
         if !is_online || self.has_expired {
             return None;
         }
-        Some(expiry::time_until_recheck(shared.directory.expiry(self.ids())?, shared.clock.unix()))
+        Some(expiry::time_until_recheck(
+            shared.directory.granted(self.ids(), |grant| grant.expires_unix_s)?,
+            shared.clock.unix(),
+        ))
     }
 
     pub(super) fn is_past_expiry(&self) -> bool {

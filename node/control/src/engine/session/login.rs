@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use holdfast_aaa::radius::client::DiscardedReply;
 use holdfast_api::support::disconnect_reasons::OVERLOAD_AT_RADIUS;
-use holdfast_cluster::records::{PppRow, Reason, Why};
+use holdfast_cluster::records::{Reason, SessionRow, Why};
 use holdfast_lns::reason;
 use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -248,7 +248,7 @@ impl SessionEngine {
                 self.switch_by_radius(&answered.request, grant.profile)
             }
             decision => {
-                if let Some(core) = self.core().filter(|core| core.latest_ppp().is_none()) {
+                if let Some(core) = self.core().filter(|core| core.latest().ppp.is_none()) {
                     failed_logins::note_answer(&self.shard, self.ids(), core.row(), answered);
                 }
                 match (decision, candidate) {
@@ -426,14 +426,15 @@ impl SessionEngine {
     }
 
     /// The state of the call's last login, if the call has been online.
-    pub(super) fn earlier_login(&self) -> Option<&PppRow> {
-        self.core()?.latest_ppp()
+    pub(super) fn earlier_login(&self) -> Option<&SessionRow> {
+        Some(self.core()?.latest()).filter(|row| row.ppp.is_some())
     }
 
     pub(super) fn apply_decision(&mut self, serial: u32, mut decision: Result<AuthorizedLogin, LoginDenial>) {
         if let (Ok(grant), Some(before)) = (&mut decision, self.earlier_login()) {
-            decision = renegotiation::keep_identity(&self.shard.shared, before, &mut grant.profile.identity)
-                .and(decision);
+            decision =
+                renegotiation::keep_identity(&self.shard.shared, &before.grant, &mut grant.profile.grant)
+                    .and(decision);
         }
         if decision.is_ok()
             && !self.shard.shared.gate.carries

@@ -1,11 +1,8 @@
 //! Ends or throttles a session whose quota is used up, and applies CoA changes with regard to the quota.
 
-use std::sync::Arc;
-
 use holdfast_api::support::disconnect_reasons::QUOTA_USED_UP;
 use holdfast_cluster::records::{Quota, Reason, Service, SessionRow, Why};
 use holdfast_lns::reason;
-use holdfast_lns::rows::extension_changes::{EntryChange, ExtensionChanges};
 use holdfast_lns::rows::quota;
 use holdfast_lns::rows::terminating;
 use holdfast_lns::session::LoginDenial;
@@ -24,7 +21,7 @@ impl SessionEngine {
     /// the traffic since then, so a subscriber could otherwise get it for free by renegotiating PPP.
     pub(super) fn set_quota_base(&self, profile: &mut SubscriberProfile) {
         let counters = self.shard.shared.counters.get();
-        if let (Some(quota), Some(core), Some(counters)) = (&mut profile.quota, self.core(), counters) {
+        if let (Some(quota), Some(core), Some(counters)) = (&mut profile.grant.quota, self.core(), counters) {
             let billed = counters.tally(&core.row().acct_session_id).billed;
             (quota.base_up, quota.base_down) = (billed.rx_octets, billed.tx_octets);
         }
@@ -34,7 +31,7 @@ impl SessionEngine {
     /// The server may already know a part from Interim-Updates, so the quota can be too low but never too high.
     pub(super) fn deduct_unbilled(&self, profile: &mut SubscriberProfile) -> Result<(), LoginDenial> {
         if let Some(unbilled) = &self.unbilled
-            && let Some(granted) = &mut profile.quota
+            && let Some(granted) = &mut profile.grant.quota
         {
             **granted = quota::deduct(Quota::clone(granted), **unbilled).ok_or_else(|| {
                 let detail =
@@ -50,14 +47,10 @@ impl SessionEngine {
 
     /// Applies a change from a CoA-Request or a Disconnect-Request.
     pub(super) fn apply_change(&mut self, change: &SessionSettingsChange) {
-        let Some((row, before)) = self.latest_row_and_quota() else {
-            return;
-        };
-        let (usage, policy) = (quotas::usage(&self.shard.shared, self.ids(), &row), self.quota_policy());
-        let Some((row, after)) = quota::apply(change, (row, before.as_ref()), usage, policy.as_ref()) else {
-            return;
-        };
-        match [&before, &after].map(|it| it.as_ref().is_some_and(quota::is_throttled)) {
+        let Some(before) = self.latest_row() else { return };
+        let (usage, policy) = (quotas::usage(&self.shard.shared, self.ids(), before), self.quota_policy());
+        let Some(row) = quota::apply(change, before.clone(), usage, policy.as_ref()) else { return };
+        match [before, &row].map(|it| it.grant.quota.as_deref().is_some_and(quota::is_throttled)) {
             [false, true] => {
                 self.shard.shared.metrics.count(Counter::QuotaThrottled);
                 self.report_throttling(&row, "the quota is used up, so [aaa] quota_policy applies");
@@ -65,14 +58,9 @@ impl SessionEngine {
             [true, false] => self.report_throttling(&row, "[aaa] quota_policy no longer applies"),
             [false, false] | [true, true] => {}
         }
-        let quota = match after == before {
-            true => EntryChange::Keep,
-            false => EntryChange::Replace(after.map(Box::new)),
-        };
-        let extensions = ExtensionChanges::of_change(change, quota);
         match self.switched {
-            Some(_) => self.change_switched(row, extensions),
-            None => self.run(|core, _| core.propose_change(row, extensions)),
+            Some(_) => self.change_switched(row),
+            None => self.run(|core, _| core.propose_change(row)),
         }
     }
 
@@ -81,8 +69,9 @@ impl SessionEngine {
         if self.shard.is_paused() || self.is_lease_expired() {
             return;
         }
-        let latest = self.latest_row_and_quota().filter(|(row, _)| row.is_open());
-        let Some(reason) = latest.and_then(|(row, quota)| self.quota_reason(&row, &quota?)) else {
+        let Some(reason) =
+            self.latest_row().filter(|row| row.is_open()).and_then(|row| self.quota_reason(row))
+        else {
             return;
         };
         if self.quota_policy().is_some() {
@@ -95,15 +84,12 @@ impl SessionEngine {
     /// The reason of a session that an earlier owner began to end at its quota. The row has only the cause.
     pub(super) fn interrupted_quota_reason(&self, row: &SessionRow) -> Option<Reason> {
         terminating::cause(row).filter(|cause| *cause == Cause::SessionTimeout)?;
-        self.quota_reason(row, &self.stored_quota()?)
-    }
-
-    pub(super) fn stored_quota(&self) -> Option<Quota> {
-        self.shard.shared.directory.quotas().get(self.ids()).map(Arc::unwrap_or_clone)
+        self.quota_reason(row)
     }
 
     /// `None` if the session has volume left, or is already throttled.
-    fn quota_reason(&self, row: &SessionRow, limits: &Quota) -> Option<Reason> {
+    fn quota_reason(&self, row: &SessionRow) -> Option<Reason> {
+        let limits = row.grant.quota.as_deref()?;
         let usage = quotas::usage(&self.shard.shared, self.ids(), row);
         let balance = quota::used_up(limits, usage).filter(|_| !quota::is_throttled(limits))?;
         let detail = format!("{QUOTA_USED_UP} ({} limit of {} bytes)", balance.direction, balance.limit);
@@ -111,11 +97,8 @@ impl SessionEngine {
     }
 
     /// Includes the changes that the table has not accepted yet.
-    fn latest_row_and_quota(&self) -> Option<(SessionRow, Option<Quota>)> {
-        match &self.switched {
-            Some(switched) => Some(switched.row_and_quota()),
-            None => self.core().map(|core| (core.latest_row(), core.latest_quota(self.stored_quota()))),
-        }
+    fn latest_row(&self) -> Option<&SessionRow> {
+        self.switched.as_ref().map(|switched| switched.row()).or_else(|| Some(self.core()?.latest()))
     }
 
     /// `None` if the session must end at its limit. A switched session can have no rate limit or filter.

@@ -7,18 +7,16 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::records::{Caller, NextLnsRow, Quota, Reason, SessionRow, Why};
+use holdfast_cluster::records::{Caller, Grant, Identity, NextLnsRow, Reason, SessionRow, Why};
 use holdfast_config::Config;
 use holdfast_io::inbound::is_terminate_request;
 use holdfast_lns::reason::{self, SessionEndCause};
-use holdfast_lns::rows::extension_changes::{EntryChange, ExtensionChanges};
-use holdfast_lns::rows::login_extensions::LoginExtensions;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::SEQUENCE_BLOCK;
 use holdfast_lns::session_timeouts::Timeouts;
-use holdfast_lns::subscriber_profile::{RadiusIdentity, SubscriberProfile};
+use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_lns::switching::next_lns_attempts::{self, LnsSelection};
-use holdfast_lns::switching::relayed_avps::{self, SwitchedSessionSettings, SwitchedTraffic};
+use holdfast_lns::switching::relayed_avps::{self, SwitchedTraffic};
 use holdfast_lns::tunnel::{CallRefusal, OutboundCall, SessionRequest};
 use holdfast_lns::{rows, terminate_cause};
 use holdfast_ppp::{AuthRequest, Cause};
@@ -42,9 +40,8 @@ use crate::engine::trace_events::SessionEvent;
 #[derive(Debug, Default)]
 pub(super) struct SwitchedSubscriber {
     user: Vec<u8>,
-    /// The accounting attributes and time limits.
-    terms: SwitchedSessionSettings,
-    stored: LoginExtensions,
+    /// The accounting attributes, time limits and quota, until the row has them.
+    grant: Grant,
     /// For proxy LCP and proxy authentication.
     proxy: Option<Box<Proxy>>,
 }
@@ -83,9 +80,9 @@ impl SwitchedSession {
         })
     }
 
-    /// The row and the quota, as last proposed.
-    pub(super) fn row_and_quota(&self) -> (SessionRow, Option<Quota>) {
-        (self.row.clone(), self.subscriber.terms.quota.as_deref().cloned())
+    /// The row, as last proposed.
+    pub(super) fn row(&self) -> &SessionRow {
+        &self.row
     }
 
     /// The user name. It is empty if the session is switched because of its LAC, and the LAC has sent no name.
@@ -117,13 +114,12 @@ impl SessionEngine {
             return true;
         }
         let user = proxy.and_then(|proxy| proxy.authen_name.as_deref());
-        let Some((targets, terms)) = self.configured_targets(user) else {
+        let Some((targets, grant)) = self.configured_targets(user) else {
             return false;
         };
         let subscriber = SwitchedSubscriber {
             user: user.unwrap_or_default().to_vec(),
-            terms,
-            stored: LoginExtensions::default(),
+            grant,
             proxy: proxy.map(|proxy| Box::new(proxy.clone())),
         };
         self.start_switching(targets, subscriber, row);
@@ -146,13 +142,10 @@ impl SessionEngine {
             let reason = reason::of(Why::OnwardSilent, "a failover interrupted the setup");
             return self.clear_switched(&reason, b"");
         }
-        let mut subscriber = remembered.unwrap_or_else(|| SwitchedSubscriber {
+        let subscriber = remembered.unwrap_or_else(|| SwitchedSubscriber {
             user: row.user().unwrap_or_default().to_vec(),
             ..SwitchedSubscriber::default()
         });
-        if recorded.is_some() {
-            subscriber.terms.quota = self.stored_quota().map(Box::new);
-        }
         self.switched =
             Some(SwitchedSession::new(row, subscriber, LnsSelection::standing(call, attempt), None));
         match recorded {
@@ -172,49 +165,32 @@ impl SessionEngine {
 
     /// Switches the session if the user name belongs to another LNS. That LNS then authenticates the subscriber.
     pub(super) fn switch_by_user_name(&mut self, request: &AuthRequest) -> bool {
-        let Some((targets, terms)) = self.configured_targets(Some(&request.name)) else {
+        let Some((targets, grant)) = self.configured_targets(Some(&request.name)) else {
             return false;
         };
-        self.switch_after_lcp(targets, request, terms, LoginExtensions::default());
+        self.switch_after_lcp(targets, request, grant);
         true
     }
 
     /// Switches the session to one of the LNSs that a RADIUS server has named.
     pub(super) fn switch_by_radius(&mut self, request: &AuthRequest, profile: SubscriberProfile) {
         let targets = profile.next.into_iter().map(TargetLns::from_radius).collect();
-        let terms = SwitchedSessionSettings {
-            identity: profile.identity,
-            interim_interval_s: profile.interim_interval_s,
-            session_timeout_s: profile.session_timeout_s,
-            expires_unix_s: profile.expires_unix_s,
-            quota: profile.quota,
-            idle_timeout_s: profile.idle_timeout_s,
-        };
-        self.switch_after_lcp(targets, request, terms, profile.extensions);
+        self.switch_after_lcp(targets, request, profile.grant);
     }
 
     /// The LNSs of the matching `[[forward]]`, and how the session is accounted. `None` if no `[[forward]]`
     /// matches.
-    fn configured_targets(&self, user: Option<&[u8]>) -> Option<(Vec<TargetLns>, SwitchedSessionSettings)> {
+    fn configured_targets(&self, user: Option<&[u8]>) -> Option<(Vec<TargetLns>, Grant)> {
         let shared = &self.shard.shared;
         let config = shared.config.load();
         let tunnel = shared.directory.tunnel(self.tunnel);
         let lac = tunnel.as_ref().map_or("", |tunnel| tunnel.profile_in(&config));
         let forward = config.forward(lac, user)?;
-        Some((
-            TargetLns::for_forward(forward),
-            default_switched_settings(&config, lac, user.unwrap_or_default()),
-        ))
+        Some((TargetLns::for_forward(forward), default_grant(&config, lac, user.unwrap_or_default())))
     }
 
     /// Switches a session whose PPP negotiation has begun here.
-    fn switch_after_lcp(
-        &mut self,
-        targets: Vec<TargetLns>,
-        request: &AuthRequest,
-        terms: SwitchedSessionSettings,
-        stored: LoginExtensions,
-    ) {
+    fn switch_after_lcp(&mut self, targets: Vec<TargetLns>, request: &AuthRequest, grant: Grant) {
         self.trace(|| {
             let endpoints: Vec<_> = targets.iter().map(ToString::to_string).collect();
             SessionEvent::Words(format!("switching the session to {}", endpoints.join(" or ")))
@@ -222,8 +198,7 @@ impl SessionEngine {
         let Some(core) = &self.core else { return };
         let row = core.row().clone();
         let proxy = core.handed().and_then(|handed| relayed_avps::build_proxy_avps(request, handed));
-        let subscriber =
-            SwitchedSubscriber { user: request.name.clone(), terms, stored, proxy: proxy.map(Box::new) };
+        let subscriber = SwitchedSubscriber { user: request.name.clone(), grant, proxy: proxy.map(Box::new) };
         self.start_switching(targets, subscriber, &row);
     }
 
@@ -420,15 +395,12 @@ impl SessionEngine {
             &passed.row,
             next_lns,
             &passed.subscriber.user,
-            &passed.subscriber.terms,
+            passed.subscriber.grant.clone(),
             now,
         );
         let lac = self.shard.shared.directory.tunnel(self.tunnel);
         online_log::log_online(self.tunnel, lac.as_ref().map_or(&[][..], |lac| &lac.host_name), &passed.row);
-        let terms = &passed.subscriber.terms;
-        let mut extensions = ExtensionChanges::of_switched_login(terms.expires_unix_s, terms.quota.clone());
-        extensions.of_login = Some((passed.subscriber.stored.clone(), false));
-        self.put_row(extensions);
+        self.put_row();
         self.update_switched_timeouts();
     }
 
@@ -441,13 +413,10 @@ impl SessionEngine {
     }
 
     /// Applies new limits or accounting attributes from a CoA-Request or a Disconnect-Request.
-    pub(super) fn change_switched(&mut self, row: SessionRow, extensions: ExtensionChanges) {
+    pub(super) fn change_switched(&mut self, row: SessionRow) {
         let Some(passed) = &mut self.switched else { return };
         passed.row = row;
-        if let EntryChange::Replace(new) = &extensions.quota {
-            passed.subscriber.terms.quota.clone_from(new);
-        }
-        self.put_row(extensions);
+        self.put_row();
         self.update_switched_timeouts();
     }
 
@@ -455,18 +424,17 @@ impl SessionEngine {
     pub(super) fn reserve_switched_sequence(&mut self) {
         if let Some(passed) = &mut self.switched {
             passed.row.sequence_reserved += SEQUENCE_BLOCK;
-            self.put_row(ExtensionChanges::default());
+            self.put_row();
         }
     }
 
-    fn put_row(&self, extensions: ExtensionChanges) {
+    fn put_row(&self) {
         let Some(passed) = &self.switched else { return };
         let put = SessionRequest::Put {
             serial: 0,
             row: Box::new(passed.row.clone()),
             replaces: None,
             inherits: Vec::new(),
-            extensions,
         };
         self.request(put);
     }
@@ -525,15 +493,10 @@ impl SessionEngine {
     }
 }
 
-/// Returns the settings of a session that a `[[forward]]` switches. No RADIUS server has accepted it, so its
+/// Returns the grant of a session that a `[[forward]]` switches. No RADIUS server has accepted it, so its
 /// accounting goes to the servers that would have been asked.
-fn default_switched_settings(config: &Config, lac: &str, user: &[u8]) -> SwitchedSessionSettings {
+fn default_grant(config: &Config, lac: &str, user: &[u8]) -> Grant {
     let group = config.radius_groups(lac, user).first();
-    SwitchedSessionSettings {
-        identity: RadiusIdentity {
-            server_group: group.cloned().unwrap_or_default(),
-            ..RadiusIdentity::default()
-        },
-        ..SwitchedSessionSettings::default()
-    }
+    let identity = Identity { server_group: group.cloned().unwrap_or_default(), ..Identity::default() };
+    Grant { identity, ..Grant::default() }
 }

@@ -126,7 +126,7 @@ impl SessionEngine {
     }
 
     pub(super) fn unverified(&self) -> Option<Unverified> {
-        self.shard.shared.directory.extension(self.ids())
+        self.shard.shared.directory.granted(self.ids(), |grant| grant.unverified.as_deref().cloned())
     }
 
     fn lac_with_policy<'c>(&self, config: &'c Config) -> Option<&'c LacConfig> {

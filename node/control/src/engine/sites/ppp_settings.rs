@@ -1,12 +1,10 @@
 //! The PPP settings of a site: its login, keepalive, addresses and routes.
 
-use holdfast_cluster::records::Why;
+use holdfast_cluster::records::{Grant, Why};
 use holdfast_config::Config;
 use holdfast_lns::rows::service_sources::Origin;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
-use holdfast_lns::subscriber_profile::{
-    AddressAssignment, PrefixAssignment, ServiceSettings, SubscriberProfile,
-};
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
 use holdfast_ppp::{Calling, LinkConfig, Login, Secret};
 
 use crate::engine::{ControlPlaneState, accept};
@@ -51,13 +49,10 @@ pub fn grant(shared: &ControlPlaneState, name: &str) -> Result<AuthorizedLogin, 
         link_prefix: site.ipv6.then_some(PrefixAssignment::Pool(None)),
         routes: site.routes.clone(),
         mppe: Some(site.mppe.mode()),
-        service: ServiceSettings {
-            policy: site.policy.clone().unwrap_or_default(),
-            ..ServiceSettings::default()
-        },
+        grant: Grant::of_policy(site.policy.clone().unwrap_or_default()),
         ..SubscriberProfile::default()
     };
-    crate::engine::login::extensions::complete(shared, &mut profile, Origin::Site);
+    holdfast_aaa::policy::sources::store(&shared.subscribers.policies.load(), &mut profile, Origin::Site);
     let completed = shared.subscribers.policies.load().complete(&mut profile);
     let unknown = |error: holdfast_aaa::policy::UnknownPolicy| {
         LoginDenial::new("", Why::Misconfigured, error.to_string())

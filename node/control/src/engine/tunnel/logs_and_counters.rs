@@ -76,7 +76,7 @@ impl TunnelEngine {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::SessionsOpened);
         let facts = self.shard.shared.directory.session(self.id, session);
-        if let Some(circuit) = facts.and_then(|facts| facts.row.ethernet()) {
+        if let Some(circuit) = facts.and_then(|facts| facts.row.ethernet.clone()) {
             tracing::info!(pseudowire = circuit.name, "pseudowire is up");
         }
     }

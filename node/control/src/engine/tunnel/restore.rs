@@ -135,7 +135,6 @@ impl TunnelEngine {
                     let shared = shared.clone();
                     core.set_circuit_policy(Box::new(ConfiguredPseudowirePolicy { shared, tunnel }));
                 }
-                core.restore_extensions(image.extensions.clone());
                 core.set_stored_rows(Box::new(StoredSessionReader {
                     directory: shared.directory.clone(),
                     tunnel,
@@ -202,7 +201,7 @@ impl TunnelEngine {
                 core.store_missing_nas_attributes(now);
             });
         }
-        if let Some(audit) = self.core.as_ref().and_then(|core| core.extension(None)) {
+        if let Some(audit) = self.core.as_ref().and_then(|core| core.notes().audit_due) {
             self.run(|core, now| core.begin_audit(now, audit));
         }
         // Newer logins replaced these sessions before this core started.

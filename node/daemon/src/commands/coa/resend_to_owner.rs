@@ -82,9 +82,9 @@ pub(super) async fn send_to_owners_and_wait(
 /// Whether the change sets a Session-Timeout or expiry date that has passed, and so ends the session at once.
 fn has_expired(shared: &NodeHandles, row: &SessionRow, change: &SessionSettingsChange) -> bool {
     let lasted = row.ppp.as_ref().map(|ppp| ppp.lasted(shared.engine.now().elapsed_ms));
-    let timeout = change.session_timeout_s.filter(|seconds| *seconds > 0);
+    let timeout = change.grant.session_timeout_s.filter(|seconds| *seconds > 0);
     timeout.is_some_and(|seconds| lasted >= Some(Duration::from_secs(seconds.into())))
-        || change.expires_unix_s.is_some_and(|date| date <= clock::unix().as_secs())
+        || change.grant.expires_unix_s.is_some_and(|date| date <= clock::unix().as_secs())
 }
 
 /// Whether the change sets a quota that the session has already used up.

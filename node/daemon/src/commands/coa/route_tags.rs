@@ -3,7 +3,7 @@
 use holdfast_aaa::coa::{ErrorCause, NakReason};
 use holdfast_aaa::radius::classification::ClassifiedAttribute;
 use holdfast_aaa::radius::reply::routes::{route4, route6, tag};
-use holdfast_cluster::records::{Prefix, RouteTags};
+use holdfast_cluster::records::Prefix;
 use holdfast_config::radius_attributes::{Action, AddressingAttribute};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::grant_row;
@@ -19,7 +19,8 @@ pub(super) fn check(
     let has_community = |tag| config.anycast.iter().any(|anycast| anycast.metric_offset(tag).is_some());
     let wanted =
         Vec::from_iter(repeated.iter().filter_map(tagged_route).filter(|(_, tag)| has_community(*tag)));
-    if wanted.is_empty() || has_all(shared, ids, &wanted) == Some(true) {
+    let routes = shared.directory.granted(ids, |grant| Some(grant.routes.clone())).unwrap_or_default();
+    if wanted.iter().all(|(net, tag)| routes.iter().any(|own| own.network == *net && own.tag == *tag)) {
         return Ok(());
     }
     let why = "the tag of an active session's route cannot change; disconnect the session instead";
@@ -33,11 +34,4 @@ fn tagged_route(item: &ClassifiedAttribute<'_>) -> Option<(Prefix, u32)> {
         _ => return None,
     };
     Some((grant_row::prefix(route.net), tag(&item.value)?))
-}
-
-fn has_all(shared: &NodeHandles, (tunnel, session): SessionIds, wanted: &[(Prefix, u32)]) -> Option<bool> {
-    let entry = shared.directory.session(tunnel, session)?;
-    let stored: RouteTags = entry.extensions.get()?;
-    let own = entry.row.ppp.as_ref()?.routes.iter().zip(&stored.tags);
-    Some(wanted.iter().all(|(net, tag)| own.clone().any(|route| route == (net, tag))))
 }

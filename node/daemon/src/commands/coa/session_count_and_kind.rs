@@ -6,8 +6,8 @@ use holdfast_aaa::coa::{ErrorCause, NakReason, Request, immutable_attributes};
 use holdfast_aaa::radius::classification::ClassifiedAttribute;
 use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
+use holdfast_lns::rows::quota;
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
-use holdfast_lns::rows::{grant_row, quota};
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::switching::relayed_avps;
 use holdfast_telemetry::metrics::{Counter, Limit};
@@ -70,14 +70,8 @@ pub(super) fn plan(
     if !has_effect {
         return Ok((Vec::new(), change));
     }
-    let stored = shared.directory.quotas().get(found[0].0);
-    let own = quota::unthrottled(SessionRow::clone(&found[0].1), stored.as_deref());
-    let current = own.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());
-    replaced.keep_rest(
-        &mut change,
-        &grant_row::service(current),
-        &shared.engine.subscribers.policies.load(),
-    )?;
+    let own = quota::unthrottled(SessionRow::clone(&found[0].1)).grant.service;
+    replaced.keep_rest(&mut change, &own, &shared.engine.subscribers.policies.load())?;
     Ok((found, change))
 }
 

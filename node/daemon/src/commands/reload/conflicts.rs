@@ -62,7 +62,7 @@ fn filter_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
         return None;
     }
     let removed_of = |row: &SessionRow| {
-        let service = row.ppp.as_ref()?.service.as_ref()?;
+        let service = &row.grant.service;
         let mut names =
             service.filters.iter().filter_map(|name| FilterScope::resolve(name, |name| known.contains(name)));
         names.find(|(name, _)| removed.contains(name)).map(|(name, _)| name.to_owned())

@@ -7,8 +7,8 @@ use holdfast_aaa::policy::new_rates::{self, RateUpdate};
 use holdfast_api::{ApiError, AppliedRates};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::session_commands;
+use holdfast_lns::rows::quota;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_lns::rows::{quota, service_sources};
 use holdfast_members::remote_session_commands::RemoteSessionCommand;
 use holdfast_protocol::SessionIds;
 use tokio::time::{Instant, sleep};
@@ -60,9 +60,8 @@ fn scan(shared: &NodeHandles) -> (Vec<SessionIds>, u64) {
 fn update(shared: &NodeHandles, ids: SessionIds) -> Option<RateUpdate> {
     let session = shared.directory.session(ids.0, ids.1).filter(|it| it.row.is_open())?;
     matches!(SessionKind::of(&session.row), SessionKind::Terminated | SessionKind::Site(_)).then_some(())?;
-    let row = quota::unthrottled(Arc::unwrap_or_clone(session.row), session.extensions.get().as_ref());
-    let sources = service_sources::of_entry(session.extensions.get().unwrap_or_default());
-    Some(new_rates::of_session(&shared.engine.subscribers.policies.load(), &row, &sources))
+    let row = quota::unthrottled(Arc::unwrap_or_clone(session.row));
+    Some(new_rates::of_session(&shared.engine.subscribers.policies.load(), &row))
 }
 
 fn command(shared: &NodeHandles, ids: SessionIds) -> Option<RemoteSessionCommand> {

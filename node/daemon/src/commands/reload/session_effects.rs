@@ -86,7 +86,7 @@ impl Comparison<'_> {
                 Some(_) => self.note("site", "the change applies to the next call"),
             },
             SessionKind::Ethernet => {
-                let name = row.ethernet().unwrap_or_default().name;
+                let name = row.ethernet.as_ref().map_or("", |circuit| &circuit.name);
                 match [old, new].map(|config| config.pseudowires.iter().find(|wire| wire.name == name)) {
                     [before, after] if before == after => {}
                     [_, None] => self.note("pseudowire", "ended, because the section is gone"),
@@ -94,7 +94,7 @@ impl Comparison<'_> {
                 }
             }
             kind if kind.caller().is_some() => {}
-            _ if session.extensions.get().is_some_and(|mark: Unverified| mark.is_outage())
+            _ if row.grant.unverified.as_deref().is_some_and(Unverified::is_outage)
                 && !new.has_outage_policy(lacs[1], row.user().unwrap_or_default()) =>
             {
                 self.note("unverified", "ended, because no outage_policy applies any more");
@@ -109,7 +109,7 @@ impl Comparison<'_> {
     }
 
     fn service(&mut self, row: &SessionRow) {
-        let Some(service) = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) else { return };
+        let service = &row.grant.service;
         for name in policy_names(&service.policy) {
             let Some((old, new)) = self.policies.get(name).copied() else { continue };
             for effect in policy_effects(old, new) {
@@ -126,9 +126,9 @@ impl Comparison<'_> {
 
     fn aggregates(&mut self, row: &SessionRow, lacs: [&str; 2]) {
         let Some(ppp) = &row.ppp else { return };
-        let policy = ppp.service.as_ref().map_or("", |service| &service.policy);
+        let policy = &row.grant.service.policy;
         let [before, after] = [(self.old, lacs[0]), (self.new, lacs[1])].map(|(config, lac)| {
-            let terms = AggregateTerms { lac, user: &ppp.user, policy, classes: &ppp.classes };
+            let terms = AggregateTerms { lac, user: &ppp.user, policy, classes: &row.grant.classes };
             let number = |name: &str| {
                 config.aggregates.iter().position(|it| it.name == name).map_or(0, |at| at as u8 + 1)
             };
@@ -194,7 +194,7 @@ impl Comparison<'_> {
     }
 
     fn accounting(&mut self, row: &SessionRow) {
-        let Some(group) = row.ppp.as_ref().and_then(|ppp| Some(&ppp.identity.as_ref()?.server_group)) else {
+        let Some(group) = holdfast_aaa::accounting::server_group(row) else {
             return;
         };
         let has_server = |config| stored_nas::accounting_server(config, group).is_some();

@@ -58,7 +58,7 @@ struct TunnelPair {
     sent: Vec<u8>,
     /// The port from which the other LNS answers.
     port: u16,
-    /// The first row, with any later update of `peer_window`.
+    /// The first row, with any later update of its window and port.
     row: TunnelRow,
 }
 
@@ -92,9 +92,12 @@ impl TunnelPair {
             for command in commands {
                 match command {
                     Command::Transmit(datagram) => self.deliver_to_remote(&datagram, &mut events),
-                    Command::Propose(change, _) => {
-                        let window = change.update.as_ref().and_then(|update| update.peer_window);
-                        self.row.peer_window = window.unwrap_or(self.row.peer_window);
+                    Command::Propose(change) => {
+                        if let Some(answer) = change.update.as_ref().and_then(|update| update.answer.as_ref())
+                        {
+                            (self.row.peer_window, self.row.reply_port) =
+                                (answer.peer_window, answer.reply_port);
+                        }
                         for change in change.sessions.iter().filter_map(|session| session.change.clone()) {
                             match change {
                                 Change::Put(put) => self.rows.extend(put.row),
@@ -189,8 +192,8 @@ fn stored_tunnel_keeps_the_dialled_endpoint() {
     let tunnel = TunnelId::new(7).expect("not zero");
     let mut row = first_row(NOW, settings(None), tunnel, "next", (None, lns_at(1701)), None);
     assert_eq!(dialled_endpoint(&row), Some(LnsAddressOrHostname::Address(lns_at(1701))));
-    let name = "lns.example:1701".parse().expect("a name");
-    store_dialled_endpoint(&mut row, &name);
+    let name: LnsAddressOrHostname = "lns.example:1701".parse().expect("a name");
+    row.dialled_endpoint = name.to_string();
     assert_eq!(dialled_endpoint(&row), Some(name));
 }
 
@@ -266,7 +269,7 @@ fn s_203_queued_calls_fail_when_the_lns_never_answers() {
     pair.ours.close(NOW, ResultCode::new(1), terminate_cause::LOST_CARRIER);
     while let Some(command) = pair.ours.poll_output() {
         match command {
-            Command::Propose(change, _) => pair.ours.handle_result(NOW, change.revision, None),
+            Command::Propose(change) => pair.ours.handle_result(NOW, change.revision, None),
             Command::NotBrought { caller, reason } => {
                 assert_eq!(reason.why(), Why::OnwardSilent);
                 pair.not_placed.push(caller);
@@ -300,7 +303,7 @@ fn s_204_restore_clears_unanswered_calls_and_keeps_connected_ones() {
     let commands: Vec<Command> = std::iter::from_fn(|| ours.poll_output()).collect();
     assert!(!commands.iter().any(|command| matches!(command, Command::StartSession { .. })), "no PPP here");
     let removed = commands.iter().find_map(|command| match command {
-        Command::Propose(change, _) => change.sessions.first().map(|session| session.id()),
+        Command::Propose(change) => change.sessions.first().map(|session| session.id()),
         _ => None,
     });
     assert_eq!(removed, Some(waiting.id()));
@@ -430,7 +433,7 @@ fn s_212_site_to_site_call_is_resumed_after_failover_without_redialling() {
     restored.dial_out(NOW, site(), None);
     let commands: Vec<Command> = std::iter::from_fn(|| restored.poll_output()).collect();
     let is_first = matches!(&commands[0], Command::StartSession { proxy: None, .. });
-    let changes = commands.iter().any(|command| matches!(command, Command::Propose(_, _)));
+    let changes = commands.iter().any(|command| matches!(command, Command::Propose(_)));
     assert!(is_first && !changes, "{commands:?}");
     // The remote LNS clears the call, so the tunnel is closed.
     let call = id(40);

@@ -1,7 +1,5 @@
 //! Tests the calls that wait for admission.
 
-use holdfast_cluster::commands::ExtensionChange;
-use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::UnansweredCalls;
 use holdfast_protocol::header::ControlHeader;
 use holdfast_protocol::iana::{MessageType, call_result};
@@ -23,7 +21,6 @@ impl Overloaded {
     fn with_calls(count: u16) -> Self {
         let mut tunnel = restore_tunnel(&row(TunnelState::Established));
         tunnel.set_admission(CallAdmission { must_wait: true, is_queue_full: false });
-        tunnel.list_unanswered_calls_in_row(NOW);
         let mut this = Self { tunnel, now: NOW, rows: 0, shed: 0, sent: Vec::new() };
         (1..=count).for_each(|id| this.call(id));
         this
@@ -58,7 +55,7 @@ impl Overloaded {
         let mut changes = 0;
         while let Some(command) = self.tunnel.poll_output() {
             match command {
-                Command::Propose(change, _) => {
+                Command::Propose(change) => {
                     (changes, self.rows) = (changes + 1, self.rows + change.sessions.len());
                     self.tunnel.handle_result(self.now, change.revision, None);
                 }
@@ -167,19 +164,17 @@ fn a_new_owner_refuses_the_calls_that_were_waiting() {
         old.run(0, 0);
     }
     old.run(0, 2);
-    let mut tunnel = restore_tunnel(&row(TunnelState::Established));
-    tunnel.restore_extensions(old.tunnel.extensions.clone());
-    tunnel.list_unanswered_calls_in_row(NOW);
-    assert_eq!(tunnel.poll_timeout(), Some(NOW.monotonic));
+    let tunnel =
+        restore_tunnel(&TunnelRow { notes: old.tunnel.notes.clone(), ..row(TunnelState::Established) });
     let mut new = Overloaded { tunnel, ..old };
     new.run(0, 0);
     assert_eq!(new.sent(MessageType::Cdn), Vec::from_iter(3..=300));
-    assert_eq!(new.tunnel.extension::<UnansweredCalls>(None), None);
+    assert_eq!(new.tunnel.notes.unanswered_calls, None);
 }
 
 #[test]
 fn the_longest_list_of_waiting_calls_fits_into_a_row() {
     let entry = UnansweredCalls::new(Vec::from_iter((1..=65_535).rev()));
     assert!(entry.ids().take(11_500).eq(1..=11_500));
-    assert!(Extensions::default().after(&ExtensionChange::set(&entry)).is_ok());
+    assert!(entry.steps.len() < 15 * 1024);
 }

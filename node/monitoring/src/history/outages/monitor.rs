@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_api::{CallOutage, Condition, ConditionCode};
 use holdfast_cluster::NodeId;
-use holdfast_cluster::records::{Reason, SessionRow, Unverified};
+use holdfast_cluster::records::{Reason, SessionRow};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{clock, tasks};
@@ -222,13 +222,9 @@ impl OutageMonitor {
         let Some(lac) = self.common.directory.tunnel(tunnel) else {
             return;
         };
-        let identity = row.ppp.as_ref().and_then(|ppp| ppp.identity.as_ref());
-        let mark = row.id().and_then(|id| self.common.directory.extension::<Unverified>((tunnel, id)));
         let by = match SessionKind::of(row) {
-            _ if mark.is_some() => AcceptedBy::LacProfile,
-            SessionKind::Terminated if identity.is_some_and(|it| !it.server_group.is_empty()) => {
-                AcceptedBy::Radius
-            }
+            _ if row.grant.unverified.is_some() => AcceptedBy::LacProfile,
+            SessionKind::Terminated if !row.grant.identity.server_group.is_empty() => AcceptedBy::Radius,
             SessionKind::Terminated => AcceptedBy::LocalUsers,
             SessionKind::Switched(SwitchedCallLeg::Inbound(next))
                 if Config::is_requested_by_radius(&next.name) =>
@@ -241,8 +237,8 @@ impl OutageMonitor {
         let record = CallRecord::of_session(row, None, 0, 0).by(lac.peer, &lac.host_name);
         self.note(&record, |call, _| call.online(by));
         // A walled garden must not hide that RADIUS rejects everybody.
-        if let Some(mark) = mark.filter(|mark| !mark.is_outage()) {
-            let reason = holdfast_lns::reason::of(mark.why(), mark.detail);
+        if let Some(mark) = row.grant.unverified.as_ref().filter(|mark| !mark.is_outage()) {
+            let reason = holdfast_lns::reason::of(mark.why(), &mark.detail);
             self.note_ended(&failed_login(row, &reason).by(lac.peer, &lac.host_name));
         }
     }

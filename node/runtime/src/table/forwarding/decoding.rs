@@ -1,9 +1,8 @@
 //! Checks that a row can be decoded before anything is derived from it. See [`crate::table::indexes::undecodable`].
 
-use holdfast_cluster::Table;
-use holdfast_cluster::extensions::{Extensions, Undecodable};
 use holdfast_cluster::records::TunnelRow;
 use holdfast_cluster::table::Tunnel;
+use holdfast_cluster::{Table, Undecodable};
 use holdfast_dataplane::TableUpdate;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_telemetry::throttled;
@@ -17,8 +16,8 @@ impl ForwardingUpdater {
         std::mem::take(&mut self.undecodable)
     }
 
-    pub(super) fn check_tunnel(&mut self, id: TunnelId, row: &TunnelRow, list: &Extensions, table: &Table) {
-        if self.check_row((id, None), row.check_encoding(), list) {
+    pub(super) fn check_tunnel(&mut self, id: TunnelId, row: &TunnelRow, table: &Table) {
+        if self.check_row((id, None), row.check_encoding()) {
             let sessions = table.tunnel(id).into_iter().flat_map(Tunnel::sessions);
             self.regroup(&Vec::from_iter(sessions.map(|(session, _)| (id, session))));
         }
@@ -54,33 +53,14 @@ impl ForwardingUpdater {
     }
 
     /// Returns whether the result differs from that of the row's last check.
-    pub(super) fn check_row(
-        &mut self,
-        row: RowId,
-        fields: Result<(), Undecodable>,
-        list: &Extensions,
-    ) -> bool {
-        let valid = &mut self.valid_lists[usize::from(row.1.is_some())];
-        let entries = match list.is_empty() || list == valid {
-            true => Ok(()),
-            false => list.check().inspect(|()| valid.clone_from(list)),
-        };
-        let what = fields.and(entries).err();
-        let has_changed = self.directory.undecodable().set(row, what);
-        if let Some(what) = what.filter(|_| has_changed) {
+    pub(super) fn check_row(&mut self, row: RowId, result: Result<(), Undecodable>) -> bool {
+        let has_changed = self.directory.undecodable().set(row, result.err());
+        if has_changed && let Err(what) = result {
             self.undecodable += 1;
-            log(row, what);
+            let (tunnel, session) = (row.0, row.1.map(SessionId::get));
+            throttled!(error, %tunnel, session, %what, "cannot decode a row of the session table, so this node does \
+                not serve it; upgrade this node if another member runs a newer release, or else disconnect the session");
         }
         has_changed
-    }
-}
-
-fn log((tunnel, session): RowId, what: Undecodable) {
-    let session = session.map(SessionId::get);
-    if what.prevents_service() {
-        throttled!(error, %tunnel, session, %what, "cannot decode a row of the session table, so this node does \
-            not serve it; upgrade this node if another member runs a newer release, or else disconnect the session");
-    } else {
-        throttled!(warn, %tunnel, session, %what, "ignoring an invalid optional extension in the session table");
     }
 }

@@ -43,7 +43,7 @@ impl DnsServerLists {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::records::PppRow;
+    use holdfast_cluster::records::Grant;
 
     use super::*;
 
@@ -51,7 +51,7 @@ mod tests {
         let server = IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, server]);
         let IpAddr::V6(server) = server else { panic!("it is IPv6") };
         SessionRow {
-            ppp: Some(PppRow { dns6: vec![server.octets().to_vec()], ..PppRow::default() }),
+            grant: Grant { dns6: vec![server.octets().to_vec()], ..Grant::default() },
             ..SessionRow::default()
         }
     }

@@ -51,13 +51,13 @@ impl ForwardingUpdater {
     /// Adds or updates a pseudowire. This must precede the session's own update, so that no packet thread
     /// treats it as a PPP session.
     pub(super) fn put_circuit(&mut self, ids: SessionIds, row: &SessionRow) {
-        let Some(circuit) = row.ethernet() else { return };
-        let stations = self.directory.circuits().put(ids, &circuit, row.is_open());
+        let Some(circuit) = row.ethernet.as_deref() else { return };
+        let stations = self.directory.circuits().put(ids, circuit, row.is_open());
         // A session that this side has requested has no pseudowire before the peer's answer.
-        let Some((wire, tunnel)) = row.pseudowire().zip(self.directory.tunnel(ids.0)) else {
+        let Some((wire, tunnel)) = row.pseudowire.as_deref().zip(self.directory.tunnel(ids.0)) else {
             return;
         };
-        let attachment = ethernet::attachment(&circuit);
+        let attachment = ethernet::attachment(circuit);
         let fixed = circuit.static_id.and_then(|id| match id {
             0 => Some(StaticPseudowireKey::Keyed(tunnel.peer.ip(), tunnel.local?.ip())),
             id => Some(StaticPseudowireKey::Id(tunnel.peer, id)),

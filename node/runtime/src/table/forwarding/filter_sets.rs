@@ -30,7 +30,7 @@ pub struct FilterCombination {
 impl FilterCombination {
     /// Returns `None` for a session without filters or rules, which is the common case.
     pub fn of(row: &SessionRow) -> Option<Self> {
-        let service = row.ppp.as_ref()?.service.as_ref()?;
+        let service = &row.grant.service;
         let any = !service.filters.is_empty() || !service.rules.is_empty();
         any.then(|| Self { filters: service.filters.clone(), rules: service.rules.clone() })
     }

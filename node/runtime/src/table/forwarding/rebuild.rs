@@ -9,11 +9,11 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::{Initiator, Table, panics};
 use holdfast_dataplane::TableUpdate;
 use holdfast_lns::rows;
-use holdfast_lns::rows::multi_line::LineState;
+use holdfast_lns::rows::multi_line::LinePreference;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::{Group, SessionIds, TunnelId};
 
-use super::{ForwardingUpdater, address};
+use super::ForwardingUpdater;
 
 /// Rows that are loaded into the CPU's cache together.
 const BATCH: usize = 64;
@@ -34,10 +34,9 @@ impl ForwardingUpdater {
         }
         for (id, tunnel) in table.tunnels() {
             panics::note_rebuild(Some(id));
-            self.prepare_tunnel(id, tunnel.row(), tunnel.extensions(), table);
+            self.prepare_tunnel(id, tunnel.row(), table);
             self.put_tunnel(id, tunnel.row());
         }
-        table.outbox().for_each(|record| self.directory.nas().put_record(table, record.sequence));
         self.dataplane.begin_load();
         self.put_sessions(table);
         panics::note_rebuild(None);
@@ -103,30 +102,28 @@ impl ForwardingUpdater {
     fn put_sessions(&mut self, table: &Table) {
         let mut sessions = Vec::with_capacity(table.session_count());
         for (id, tunnel) in table.tunnels() {
-            sessions.extend(
-                tunnel.sessions_with_extensions().map(|(session, row, list)| ((id, session), row, list)),
-            );
+            sessions.extend(tunnel.sessions().map(|(session, row)| ((id, session), row)));
         }
-        sessions.sort_by_cached_key(|(ids, row, _)| {
+        sessions.sort_by_cached_key(|(ids, row)| {
             panics::note_rebuild(Some(ids.0));
-            (address(row), prefixes_of_row(row))
+            (row.grant.ipv4_address(), prefixes_of_row(row))
         });
         for batch in sessions.chunks(BATCH) {
-            rows::prefetch(batch.iter().map(|(_, row, _)| *row));
-            for &(ids, row, list) in batch {
+            rows::prefetch(batch.iter().map(|(_, row)| *row));
+            for &(ids, row) in batch {
                 panics::note_rebuild(Some(ids.0));
-                self.prepare_session(ids, row, list);
+                self.prepare_session(ids, row);
                 // A snapshot leaves most sessions as they were.
                 match SessionKind::of(row) {
                     SessionKind::Terminated
-                        if !self.has_other_vrf(ids) && self.directory.share_row(ids, row, list) =>
+                        if !self.has_other_vrf(ids) && self.directory.share_row(ids, row) =>
                     {
                         let vrf = self.directory.vrfs().id(ids);
-                        let (row, line) = (self.routed(row), LineState::of(list));
-                        self.directory.customer_lines().put(ids, vrf, &row, &line);
-                        self.routes.set_row(vrf, ids, Some((&row, line.preference())));
+                        let row = self.routed(row);
+                        self.directory.customer_lines().put(ids, vrf, &row);
+                        self.routes.set_row(vrf, ids, Some((&row, LinePreference::of(&row))));
                     }
-                    _ => self.put_session(ids, row, list),
+                    _ => self.put_session(ids, row),
                 }
             }
         }

@@ -14,7 +14,7 @@ use std::thread::JoinHandle;
 
 use crossbeam_channel::Sender;
 use holdfast_aaa::prefixes::prefixes_of_row;
-use holdfast_cluster::records::{Prefix, SessionRow};
+use holdfast_cluster::records::SessionRow;
 use holdfast_config::{AddressSpace, Config};
 use holdfast_dataplane::SessionRoute;
 use holdfast_dataplane::vrf::VrfId;
@@ -23,6 +23,7 @@ use holdfast_io::anycast::AnycastService;
 use holdfast_io::anycast::announcer::MetricOffsets;
 use holdfast_io::tasks::Task;
 use holdfast_lns::rows;
+use holdfast_lns::rows::grant_row::net;
 use holdfast_lns::rows::multi_line::LinePreference;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionIds};
@@ -183,10 +184,7 @@ pub(crate) fn routes(row: &SessionRow, line: LinePreference) -> Vec<SessionRoute
         return Vec::new();
     };
     let (ipv4, ipv6) = (rows::is_ncp_open(row, Ncp::Ipcp), rows::is_ncp_open(row, Ncp::Ipv6cp));
-    let framed = ppp.routes.iter().enumerate().filter_map(|(index, prefix)| {
-        // Rows from older releases have no metrics.
-        Some((net(prefix)?, ppp.route_metrics.get(index).copied().unwrap_or_default()))
-    });
+    let framed = row.grant.routes.iter().filter_map(|route| Some((net(&route.network)?, route.metric)));
     let prefixes = prefixes_of_row(row).into_iter().flatten().map(|prefix| (IpNet::V6(prefix), 0));
     framed
         .chain(prefixes)
@@ -194,7 +192,7 @@ pub(crate) fn routes(row: &SessionRow, line: LinePreference) -> Vec<SessionRoute
         .map(|(net, metric)| SessionRoute {
             net,
             metric: line.effective_metric(metric, true),
-            opened_ms: ppp.opened_table_ms(),
+            opened_ms: ppp.opened.unwrap_or_default().table_ms,
         })
         .collect()
 }
@@ -211,11 +209,11 @@ pub(crate) fn forwarded_routes(row: &SessionRow, line: LinePreference) -> Vec<Se
 /// Returns the IPv4 address that the forwarding tables have for a session, with its route. Like the
 /// [prefixes](retained_prefixes), it stays while the session is not open.
 pub(crate) fn address_route(row: &SessionRow, line: LinePreference) -> Option<(Ipv4Addr, SessionRoute)> {
-    let address = super::address(row).filter(|_| !row.is_open() || rows::is_ncp_open(row, Ncp::Ipcp))?;
+    let address = row.grant.ipv4_address().filter(|_| !row.is_open() || rows::is_ncp_open(row, Ncp::Ipcp))?;
     let route = SessionRoute {
         net: IpAddr::V4(address).into(),
         metric: line.effective_metric(0, row.is_open()),
-        opened_ms: row.ppp.as_ref()?.opened_table_ms(),
+        opened_ms: row.ppp.as_ref()?.opened.unwrap_or_default().table_ms,
     };
     Some((address, route))
 }
@@ -223,10 +221,6 @@ pub(crate) fn address_route(row: &SessionRow, line: LinePreference) -> Option<(I
 /// Returns a session's Framed-Routes without duplicates.
 pub fn framed_routes(row: &SessionRow) -> impl Iterator<Item = IpNet> {
     let mut seen = BTreeSet::new();
-    let routes = row.ppp.iter().flat_map(|ppp| &ppp.routes).filter_map(net);
+    let routes = row.grant.routes.iter().filter_map(|route| net(&route.network));
     routes.filter(move |net| seen.insert(*net))
-}
-
-pub fn net(prefix: &Prefix) -> Option<IpNet> {
-    IpNet::new(prefix.ip()?, u8::try_from(prefix.length).ok()?).ok()
 }

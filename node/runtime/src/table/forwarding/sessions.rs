@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_api::support::CallBloomFilters;
-use holdfast_cluster::extensions::Extensions;
-use holdfast_cluster::records::SessionRow;
+use holdfast_cluster::records::{SessionRow, Vrf};
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::table::NO_FILTERS;
 use holdfast_dataplane::{Encapsulation, MagicNumbers, SessionEntry, SharedSessionState, TableUpdate};
-use holdfast_lns::rows::multi_line::LineState;
+use holdfast_lns::rows::multi_line::{self, LinePreference};
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_lns::rows::{mppe, v3};
+use holdfast_lns::rows::{mppe, terminating, v3};
 use holdfast_lns::{ipv6, rows};
 use holdfast_planted_bugs::table_panic;
 use holdfast_ppp::Ncp;
@@ -21,12 +20,30 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 
 use super::filter_sets::FilterCombination;
-use super::{ForwardingUpdater, address, limits, route_sync};
+use super::{ForwardingUpdater, limits, route_sync};
 use crate::table::indexes::directory::SessionIndexEntry;
 use crate::table::indexes::{aggregate_membership, search_fields};
 
 impl ForwardingUpdater {
-    pub(super) fn put_session(&mut self, ids: SessionIds, row: &Arc<SessionRow>, list: &Extensions) {
+    /// Updates the indexes that find sessions by a part of their grant. It runs before anything else is derived from a
+    /// row, because its addresses depend on the VRF.
+    pub(super) fn prepare_session(&mut self, ids: SessionIds, row: &SessionRow) {
+        if let Some(vrf) = &row.grant.vrf {
+            self.directory.vrfs().put(ids, Vrf::clone(vrf));
+        }
+        self.directory.nas().put((ids.0, Some(ids.1)), row.nas.as_deref());
+        self.directory.quotas().set(ids, row.grant.quota.as_deref().cloned());
+        self.directory.unverified().set(ids, row.grant.unverified.as_deref().cloned());
+        if terminating::cause(row).is_some() {
+            self.directory.quotas().begin_end(ids, row.user());
+        }
+        let has_tags = row.grant.routes.iter().any(|route| route.tag != 0);
+        let offsets = || Some(route_sync::tags::metric_offsets(self.config.load().anycast.as_ref()?, row));
+        self.routes.set_offsets(ids, has_tags.then(offsets).flatten());
+        self.check_row((ids.0, Some(ids.1)), row.check_encoding());
+    }
+
+    pub(super) fn put_session(&mut self, ids: SessionIds, row: &Arc<SessionRow>) {
         self.update_outbound_leg(ids, row);
         let vrf = self.directory.vrfs().id(ids);
         let is_served =
@@ -40,7 +57,7 @@ impl ForwardingUpdater {
         if let Some(site) = SessionKind::of(row).site() {
             self.directory.lines().put(&site.name, ids);
         }
-        let Some(facts) = self.index_entry(ids, row, list, is_served) else {
+        let Some(facts) = self.index_entry(ids, row, is_served) else {
             return;
         };
         let SessionIndexEntry { encapsulation, membership, is_policed, is_probed, .. } = facts;
@@ -50,33 +67,34 @@ impl ForwardingUpdater {
         let is_same = |before: &SessionIndexEntry| {
             is_plain_call(&before.row)
                 && before.is_served
-                && before.extensions == *list
+                && before.row.grant == row.grant
                 && (before.encapsulation, before.membership) == (encapsulation, membership)
         };
         if is_plain_call(row) && before.as_ref().is_some_and(is_same) {
             return;
         }
-        let line = LineState::of(list);
         let before = before.as_ref();
         let row = &self.routed(row);
         let filters = self.update_filters(before.map(|before| &*before.row), Some(row));
-        self.update_addressing(ids, before, (row, &line), is_served);
+        self.update_addressing(ids, before, row, is_served);
         if !is_served {
             return;
         }
         // Add the entry from the ICRQ on, because the subscriber's first frames may arrive before the ICCN is
         // accepted.
         let name_servers = self.dns_servers.of(row);
-        let entry = self.entry(ids, encapsulation, row, &line, shared);
-        let limits = match row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) {
-            Some(service) if is_policed => entry.limits.policing([service.burst_up, service.burst_down]),
-            _ => entry.limits,
+        let entry = self.entry(ids, encapsulation, row, shared);
+        let service = &row.grant.service;
+        let limits = if is_policed {
+            entry.limits.policing([service.burst_up, service.burst_down])
+        } else {
+            entry.limits
         };
         self.dataplane.update(TableUpdate::Session(SessionEntry {
             filters,
             name_servers,
             is_probed,
-            bond: line.bond(row, is_policed).and_then(Result::ok).map(Into::into),
+            bond: multi_line::bond(row, is_policed).and_then(Result::ok).map(Into::into),
             limits: limits.within(membership, SessionKind::of(row).next_lns().is_some()),
             ..entry
         }));
@@ -88,7 +106,6 @@ impl ForwardingUpdater {
         &mut self,
         ids: SessionIds,
         row: &Arc<SessionRow>,
-        list: &Extensions,
         is_served: bool,
     ) -> Option<SessionIndexEntry> {
         let lac = self.directory.tunnel(ids.0)?;
@@ -108,11 +125,10 @@ impl ForwardingUpdater {
             is_policed: aggregate_membership::is_policed(&config, row),
             is_probed: config.probes_any_line(),
             shared,
-            address: address(row),
+            address: row.grant.ipv4_address(),
             terms: CallBloomFilters::of_call(&search_fields::of_session(row)),
             is_connecting: holdfast_lns::rows::session_kind::is_connecting(row),
             row: row.clone(),
-            extensions: list.clone(),
         })
     }
 
@@ -121,14 +137,14 @@ impl ForwardingUpdater {
         &mut self,
         ids: SessionIds,
         before: Option<&SessionIndexEntry>,
-        (row, line): (&Arc<SessionRow>, &LineState),
+        row: &Arc<SessionRow>,
         is_served: bool,
     ) {
         let vrf = self.directory.vrfs().id(ids);
         if let Some(before) = before {
             self.pass_on_shared_addresses(ids, vrf, &before.row);
         }
-        self.directory.customer_lines().put(ids, vrf, row, line);
+        self.directory.customer_lines().put(ids, vrf, row);
         let old = before.map(|before| prefixes_of_row(&before.row)).unwrap_or_default();
         // An older member lets a call log in again under another name. Addresses are released under the last one.
         let is_renamed = before.is_some_and(|before| before.row.user() != row.user());
@@ -139,10 +155,10 @@ impl ForwardingUpdater {
             self.routes.set_row(
                 vrf,
                 ids,
-                (is_served || vrf.is_default()).then_some((row, line.preference())),
+                (is_served || vrf.is_default()).then_some((row, LinePreference::of(row))),
             );
         }
-        let (before, now_held) = (before.and_then(|before| before.address), address(row));
+        let (before, now_held) = (before.and_then(|before| before.address), row.grant.ipv4_address());
         if is_renamed || before != now_held {
             self.update_addresses(ids, before, now_held, row);
         }
@@ -188,7 +204,10 @@ impl ForwardingUpdater {
             let mut pools = self.pools.pools.lock().expect("the lock is not poisoned");
             pools.of(vrf).release(self.now, self.applied, address, ids);
         }
-        self.unindex_extensions(ids);
+        self.directory.vrfs().remove(ids);
+        self.directory.unverified().set(ids, None);
+        self.directory.nas().remove((ids.0, Some(ids.1)));
+        self.routes.set_offsets(ids, None);
         self.routes.set_row(vrf, ids, None);
         self.directory.customer_lines().remove(ids);
         self.dataplane.update(TableUpdate::RemoveSession(tunnel, session));
@@ -291,12 +310,11 @@ impl ForwardingUpdater {
         (tunnel, session): SessionIds,
         encapsulation: Encapsulation,
         row: &SessionRow,
-        line: &LineState,
         shared: Arc<SharedSessionState>,
     ) -> SessionEntry {
         let ppp = row.ppp.as_ref();
         let config = self.config.load();
-        let (address, route) = route_sync::address_route(row, line.preference()).unzip();
+        let (address, route) = route_sync::address_route(row, LinePreference::of(row)).unzip();
         SessionEntry {
             tunnel,
             session,
@@ -304,11 +322,11 @@ impl ForwardingUpdater {
             open: row.is_open(),
             vrf: self.directory.vrfs().id((tunnel, session)),
             ipv6: rows::is_ncp_open(row, Ncp::Ipv6cp),
-            interface_id: ppp.map_or(0, ipv6::interface_id),
+            interface_id: ipv6::interface_id(row),
             address,
-            shared_address: route.filter(|_| line.multi_line.is_some()),
-            routes: route_sync::forwarded_routes(row, line.preference()),
-            mtu: rows::link_mtu(ppp, config.ppp.mtu),
+            shared_address: route.filter(|_| row.grant.multi_line.is_some()),
+            routes: route_sync::forwarded_routes(row, LinePreference::of(row)),
+            mtu: rows::link_mtu(row, config.ppp.mtu),
             mss_clamp: config.ppp.mss_clamp,
             sequencing: row.sequencing_required,
             mppe: ppp.and_then(mppe::checkpoint).map(Box::new),

@@ -95,13 +95,8 @@ pub fn is_policed(config: &Config, row: &SessionRow) -> bool {
 }
 
 fn match_criteria<'a>(lac: &'a str, row: &'a SessionRow) -> AggregateTerms<'a> {
-    let ppp = row.ppp.as_ref();
-    AggregateTerms {
-        lac,
-        user: row.user().unwrap_or_default(),
-        policy: ppp.and_then(|ppp| ppp.service.as_ref()).map_or("", |service| &service.policy),
-        classes: ppp.map_or(&[], |ppp| &ppp.classes),
-    }
+    let (user, grant) = (row.user().unwrap_or_default(), &row.grant);
+    AggregateTerms { lac, user, policy: &grant.service.policy, classes: &grant.classes }
 }
 
 #[cfg(test)]

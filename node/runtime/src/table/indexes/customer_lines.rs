@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use holdfast_aaa::pool::HOLD_DOWN_TIME;
 use holdfast_cluster::limits::LINES_PER_ADDRESS_MAX;
-use holdfast_cluster::records::{MultiLine, SessionRow};
+use holdfast_cluster::records::{LineMarks, MultiLine, SessionRow};
 use holdfast_dataplane::SessionRoute;
 use holdfast_dataplane::vrf::VrfId;
-use holdfast_lns::rows::multi_line::LineState;
+use holdfast_lns::rows::multi_line::LinePreference;
 use holdfast_lns::timer_table::TimerTable;
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::names;
@@ -42,7 +42,6 @@ pub struct Rank {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Line {
     pub row: Arc<SessionRow>,
-    pub state: LineState,
     vrf: VrfId,
 }
 
@@ -69,11 +68,12 @@ pub struct CustomerLines {
 
 impl Line {
     fn claims(&self, ids: SessionIds) -> Vec<(Network, Option<Rank>)> {
-        let (row, preference) = (&self.row, self.state.preference());
+        let (row, preference) = (&self.row, LinePreference::of(&self.row));
         let rank = |route: SessionRoute| {
             Some(Rank { metric: route.metric, opened_ms: Reverse(route.opened_ms), ids })
         };
-        let address = route_sync::address_route(row, preference).filter(|_| self.state.multi_line.is_some());
+        let address =
+            route_sync::address_route(row, preference).filter(|_| self.row.grant.multi_line.is_some());
         let address = address.map(|(address, route)| (Network::Address(self.vrf, address), rank(route)));
         let routes = route_sync::forwarded_routes(row, preference).into_iter();
         routes
@@ -84,27 +84,28 @@ impl Line {
 
     /// The fixed addresses and prefixes that the session holds in the table, and may share.
     fn held(&self) -> impl Iterator<Item = (VrfId, IpNet)> {
-        let shared = self.state.multi_line.as_ref().map_or(&[][..], |line| &line.shared);
-        let held = self.row.ppp.iter().flat_map(|ppp| &ppp.addresses);
+        let shared = self.row.grant.multi_line.as_ref().map_or(&[][..], |line| &line.shared);
+        let held = self.row.grant.addresses.iter();
         held.filter(|prefix| shared.contains(prefix))
-            .filter_map(|prefix| Some((self.vrf, route_sync::net(prefix)?)))
+            .filter_map(|prefix| Some((self.vrf, holdfast_lns::rows::grant_row::net(prefix)?)))
     }
 }
 
 impl CustomerLines {
     /// Adds or updates a session.
-    pub fn put(&mut self, ids: SessionIds, vrf: VrfId, row: &Arc<SessionRow>, state: &LineState) {
+    pub fn put(&mut self, ids: SessionIds, vrf: VrfId, row: &Arc<SessionRow>) {
         self.remove(ids);
-        if *state == LineState::default() && row.ppp.as_ref().is_none_or(|ppp| ppp.routes.is_empty()) {
+        if row.grant.multi_line.is_none() && row.grant.routes.is_empty() && row.marks == LineMarks::default()
+        {
             return;
         }
-        let line = Line { row: row.clone(), state: state.clone(), vrf };
+        let line = Line { row: row.clone(), vrf };
         for claim in line.claims(ids) {
             self.claims.insert(claim);
             self.update_shared(claim.0);
         }
         self.holders.extend(line.held().map(|net| (net, Some(ids))));
-        self.revision += u64::from(state.silence.is_some() && self.silent.insert(ids));
+        self.revision += u64::from(row.marks.silent_since_unix_s.is_some() && self.silent.insert(ids));
         self.lines.insert(ids, line);
     }
 
@@ -126,7 +127,7 @@ impl CustomerLines {
             self.released.remove(&net);
         }
         let Some(line) = self.lines.get(&ids) else { return };
-        let Some((user, setting)) = line.row.user().zip(line.state.multi_line.as_ref()) else { return };
+        let Some((user, setting)) = line.row.user().zip(line.row.grant.multi_line.as_ref()) else { return };
         for net in line.held() {
             self.released.insert(net, (names::text(user), setting.clone()));
             self.released_until.set(net, Some(now + HOLD_DOWN_TIME));
@@ -186,16 +187,15 @@ impl CustomerLines {
             .map_while(move |(found, ids)| ids.filter(|_| *found == (vrf, net)))
     }
 
-    /// The other sessions that hold an address or a prefix of this row. The session itself may be missing from this
-    /// index: if one command opens and removes it, its `multi_line` is never seen.
+    /// The other sessions that hold an address or a prefix of this row.
     pub(crate) fn other_holders(
         &self,
         ids: SessionIds,
         vrf: VrfId,
         row: &SessionRow,
     ) -> BTreeSet<SessionIds> {
-        let held = row.ppp.iter().flat_map(|ppp| &ppp.addresses);
-        held.filter_map(route_sync::net)
+        let held = row.grant.addresses.iter();
+        held.filter_map(holdfast_lns::rows::grant_row::net)
             .flat_map(|net| self.holders(vrf, net))
             .filter(|other| *other != ids)
             .collect()
@@ -228,7 +228,7 @@ impl CustomerLines {
 
     /// The setting of a session, even if it is still negotiating at this node.
     pub fn multi_line(&self, ids: SessionIds) -> Option<&MultiLine> {
-        let stored = || self.get(ids)?.state.multi_line.as_deref();
+        let stored = || self.get(ids)?.row.grant.multi_line.as_deref();
         self.granted(ids).or_else(stored)
     }
 }

@@ -18,8 +18,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use dashmap::DashMap;
 use holdfast_cluster::Initiator;
-use holdfast_cluster::extensions::{Extension, Extensions};
-use holdfast_cluster::records::{Expiry, SessionRow, TunnelState, Unverified};
+use holdfast_cluster::records::{Grant, SessionRow, TunnelState};
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_protocol::v3::Control;
 use holdfast_protocol::{Progress, SessionId, SessionIds, TunnelId};
@@ -168,15 +167,13 @@ pub struct SessionIndexEntry {
     pub is_probed: bool,
     /// The current row, shared with the table and the session's actor.
     pub row: Arc<SessionRow>,
-    /// The extension list of `row`, shared with the table.
-    pub extensions: Extensions,
     /// Whether the packet threads have the session; see [`UndecodableRows`].
     pub is_served: bool,
 }
 
 impl SessionIndexEntry {
     fn user(&self) -> &[u8] {
-        online_user(&self.row, &self.extensions)
+        online_user(&self.row)
     }
 }
 
@@ -567,14 +564,9 @@ impl TunnelSessionIndex {
         &self.vrfs
     }
 
-    /// The expiry date of a session, in seconds since 1970.
-    pub fn expiry(&self, session: SessionIds) -> Option<u64> {
-        self.extension(session).map(|expiry: Expiry| expiry.unix_s)
-    }
-
-    /// Decodes one entry of a session's extension list.
-    pub fn extension<E: Extension>(&self, session: SessionIds) -> Option<E> {
-        self.sessions.get(&session)?.extensions.get()
+    /// Reads a part of a session's grant.
+    pub fn granted<T>(&self, session: SessionIds, read: impl FnOnce(&Grant) -> Option<T>) -> Option<T> {
+        read(&self.sessions.get(&session)?.row.grant)
     }
 
     /// The numbers of sessions by tunnel and state.
@@ -594,6 +586,6 @@ impl TunnelSessionIndex {
 }
 
 /// The user of an open session; empty for any other. A claimed name must not count towards its user's limits.
-fn online_user<'r>(row: &'r SessionRow, list: &Extensions) -> &'r [u8] {
-    row.user().filter(|_| row.is_open() && list.get::<Unverified>().is_none()).unwrap_or_default()
+fn online_user(row: &SessionRow) -> &[u8] {
+    row.user().filter(|_| row.is_open() && row.grant.unverified.is_none()).unwrap_or_default()
 }

@@ -1,6 +1,5 @@
-//! The NAS attributes of new calls, of existing sessions and of pending accounting records.
+//! The NAS attributes of new calls and of existing sessions.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -8,8 +7,6 @@ use arc_swap::ArcSwapOption;
 use dashmap::DashMap;
 use holdfast_aaa::accounting::stored_nas;
 use holdfast_aaa::radius::request::NasIdentity;
-use holdfast_cluster::Table;
-use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::NasAttributes;
 use holdfast_config::Config;
 use holdfast_dataplane::routes::BuildTrustedKeyHasher;
@@ -27,8 +24,6 @@ pub struct NasIndex {
     rows: DashMap<RowId, Arc<NasAttributes>, BuildTrustedKeyHasher>,
     /// The different values in `rows`: one for each configuration that still has a tunnel or a session.
     distinct: Mutex<Vec<Weak<NasAttributes>>>,
-    /// The extension lists of accounting records, by sequence number.
-    records: Mutex<BTreeMap<u64, Extensions>>,
     /// The attributes for new calls, and the configuration from which they were derived.
     configured: ArcSwapOption<(Weak<Config>, Arc<NasAttributes>)>,
     /// The simulation has none.
@@ -58,11 +53,6 @@ impl NasIndex {
         [Some(session), None].into_iter().find_map(|row| self.rows.get(&(tunnel, row)).map(|nas| nas.clone()))
     }
 
-    /// See [`Table::pending_extensions`].
-    pub(crate) fn of_record(&self, sequence: u64) -> Extensions {
-        self.records.lock().get(&sequence).cloned().unwrap_or_default()
-    }
-
     /// The attributes for a request to a server group: the stored ones, or else the configured ones.
     pub fn identity(&self, stored: Option<&NasAttributes>, config: &Config, group: &str) -> NasIdentity {
         match stored {
@@ -78,16 +68,13 @@ impl NasIndex {
     }
 
     /// A row's attributes never change once they are set.
-    pub(in crate::table) fn put(&self, row: RowId, list: &Extensions) {
-        if list.is_empty() || self.rows.contains_key(&row) {
-            return;
-        }
-        let Some(nas) = list.get::<NasAttributes>() else { return };
+    pub(in crate::table) fn put(&self, row: RowId, nas: Option<&NasAttributes>) {
+        let Some(nas) = nas.filter(|_| !self.rows.contains_key(&row)) else { return };
         let mut distinct = self.distinct.lock();
         distinct.retain(|known| known.strong_count() > 0);
-        let known = distinct.iter().filter_map(Weak::upgrade).find(|known| **known == nas);
+        let known = distinct.iter().filter_map(Weak::upgrade).find(|known| **known == *nas);
         let shared = known.unwrap_or_else(|| {
-            let new = Arc::new(nas);
+            let new = Arc::new(nas.clone());
             distinct.push(Arc::downgrade(&new));
             new
         });
@@ -96,19 +83,6 @@ impl NasIndex {
 
     pub(in crate::table) fn remove(&self, row: RowId) {
         self.rows.remove(&row);
-    }
-
-    pub(in crate::table) fn put_record(&self, table: &Table, sequence: u64) {
-        let mut records = self.records.lock();
-        // No effect reports that a record was delivered. Each sweep removes at least half of the entries, so the
-        // cost per record is constant.
-        if records.len() > 2 * table.outbox_len() {
-            records.retain(|sequence, _| table.pending_record(*sequence).is_some());
-        }
-        match table.pending_extensions(sequence) {
-            Some(list) => records.insert(sequence, list.clone()),
-            None => records.remove(&sequence),
-        };
     }
 
     fn source_for(&self, server: IpAddr) -> Option<IpAddr> {

@@ -125,8 +125,7 @@ impl<T: Copy + Ord> ByUser<T> {
     fn insert(&mut self, item: T, row: &SessionRow) {
         self.remove(item);
         if let Some(ppp) = server_group(row).and(row.ppp.as_ref()) {
-            let accounted =
-                ppp.identity.as_ref().map(|it| &it.accounted_user).filter(|name| !name.is_empty());
+            let accounted = Some(&row.grant.identity.accounted_user).filter(|name| !name.is_empty());
             let names = [hash(&ppp.user), hash(accounted.unwrap_or(&ppp.user))];
             self.users.insert(item, names);
             self.items.extend(names.map(|user| (user, Some(item))));

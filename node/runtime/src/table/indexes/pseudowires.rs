@@ -162,10 +162,10 @@ impl PseudowireIndex {
     }
 
     pub(crate) fn remove(&self, ids: SessionIds, session: &SessionRow, reason: Option<Arc<Reason>>) {
-        let Some(row) = session.ethernet() else { return };
+        let Some(row) = &session.ethernet else { return };
         self.note_change();
         let mut known = self.known.lock();
-        if row.is_dialled && session.ppp.as_ref().is_none_or(|ppp| ppp.opened().is_none()) {
+        if row.is_dialled && session.ppp.as_ref().is_none_or(|ppp| ppp.opened.is_none()) {
             known.refusing.insert(ids.0);
         }
         if let Some(status) = known.by_name.get_mut(&row.name) {

@@ -8,11 +8,9 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::session_kind::SessionKind;
 use ipnet::IpNet;
 
-use crate::table::forwarding::address;
-
 /// Returns a session's searchable fields, except the LAC and the VRF, which are not in its row.
 pub fn of_session(row: &SessionRow) -> SearchableCallFields<'_> {
-    let address = address(row).map(|address| IpAddr::V4(address).into());
+    let address = row.grant.ipv4_address().map(|address| IpAddr::V4(address).into());
     let [link, delegated] = prefixes_of_row(row).map(|prefix| prefix.map(IpNet::V6));
     SearchableCallFields {
         user: row.user().unwrap_or_default(),

@@ -1,11 +1,11 @@
 //! The rows with stored state that this release cannot decode.
 //!
-//! Unless that state is optional, the node does not serve the session: it forwards nothing and runs no actor
+//! The node does not serve such a session: it forwards nothing and runs no actor
 //! for it. The session keeps its addresses, and the LAC or an operator can still clear it.
 
 use std::collections::BTreeMap;
 
-use holdfast_cluster::extensions::Undecodable;
+use holdfast_cluster::Undecodable;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use parking_lot::{RwLock, RwLockReadGuard};
 
@@ -34,7 +34,7 @@ impl UndecodableRows {
 
     /// The number of tunnel and session rows that prevent service.
     pub fn unserved(&self) -> usize {
-        self.read().values().filter(|what| what.prevents_service()).count()
+        self.read().len()
     }
 
     /// Records why a row cannot be decoded, or with `None` that it can. Returns whether that is a change.
@@ -56,7 +56,7 @@ impl UndecodableRows {
     }
 
     fn blocking_error(&self, row: RowId) -> Option<Undecodable> {
-        self.read().get(&row).copied().filter(|what| what.prevents_service())
+        self.read().get(&row).copied()
     }
 
     fn read(&self) -> RwLockReadGuard<'_, BTreeMap<RowId, Undecodable>> {

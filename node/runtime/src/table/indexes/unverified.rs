@@ -22,13 +22,14 @@ struct Sets {
 impl UnverifiedIndex {
     /// Counts a call towards the limits until it is stored or released. Fails with the limit that is reached.
     pub fn reserve(&self, ids: SessionIds, mark: &Unverified, config: &Config) -> Result<(), Limit> {
+        let max_rejected = if mark.is_outage() { usize::MAX } else { config.max_rejected() };
         let mut sets = self.0.lock();
         let others = sets.rejected.len() + sets.reserved.len();
         match () {
             () if sets.outage.len() + others >= config.login.max_unverified => {
                 return Err(Limit::UnverifiedSessions);
             }
-            () if !mark.is_outage() && others >= config.max_rejected() => {
+            () if others >= max_rejected => {
                 return Err(Limit::RejectedSessions);
             }
             () => sets.reserved.insert(ids),

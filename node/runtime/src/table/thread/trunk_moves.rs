@@ -36,8 +36,8 @@ fn own_attachments(
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     let sessions = directory.circuits().all().into_iter().flat_map(|(_, status)| status.sessions);
     for (_, (tunnel, session)) in sessions.filter(|(_, ids)| published.owns(ids.0)) {
-        let row = directory.session(tunnel, session).and_then(|facts| facts.row.ethernet());
-        groups.entry(tunnel.group()).or_default().extend(row.as_ref().map(ethernet::attachment));
+        let row = directory.session(tunnel, session).and_then(|facts| facts.row.ethernet.clone());
+        groups.entry(tunnel.group()).or_default().extend(row.as_deref().map(ethernet::attachment));
     }
     groups
 }

@@ -112,12 +112,12 @@ impl Node {
             let entry = packets.tunnel(id.get()).map(|item| item.peer);
             lines.insert(format!("{id} {facts:?} {entry:?}"));
             lines.extend(tunnel.sessions().map(|(session, _)| forwarded(packets, tunnel, (id, session))));
-            for (session, _, list) in tunnel.sessions_with_extensions() {
+            for (session, row) in tunnel.sessions() {
                 let ids = (id, session);
-                let is_current = directory.session(id, session).map(|entry| entry.extensions == *list);
-                assert_ne!(is_current, Some(false), "{ids:?} has outdated extensions");
-                let line = directory.customer_lines().get(ids).map(|line| line.state.clone());
-                let indexed = (directory.vrfs().of(ids), directory.quotas().get(ids), directory.expiry(ids));
+                let is_current = directory.session(id, session).map(|entry| entry.row == *row);
+                assert_ne!(is_current, Some(false), "{ids:?} has an outdated row");
+                let line = directory.customer_lines().get(ids).map(|line| line.row.clone());
+                let indexed = (directory.vrfs().of(ids), directory.quotas().get(ids));
                 lines.insert(format!("{ids:?} {indexed:?} {line:?}"));
             }
         }
@@ -128,13 +128,9 @@ impl Node {
 /// Describes a session's entry in the packet path, and checks that an undecodable session has none.
 fn forwarded(packets: &ForwardingTable, tunnel: &Tunnel, ids: SessionIds) -> String {
     let entry = packets.find_session(ids.0.get(), ids.1.get()).map(|index| packets.session(index));
-    let checks = [
-        tunnel.row().check_encoding(),
-        tunnel.extensions().check(),
-        tunnel.session(ids.1).expect("the session exists").check_encoding(),
-        tunnel.session_extensions(ids.1).expect("the session exists").check(),
-    ];
-    let blocker = checks.into_iter().filter_map(Result::err).find(|what| what.prevents_service());
+    let checks =
+        [tunnel.row().check_encoding(), tunnel.session(ids.1).expect("the session exists").check_encoding()];
+    let blocker = checks.into_iter().find_map(Result::err);
     assert!(blocker.is_none() || entry.is_none(), "{ids:?} is forwarded despite {blocker:?}");
     let entry = entry.map(|item| {
         (packets.encapsulation(item), packets.is_ethernet(item), item.is_anchored(), item.down_limit())

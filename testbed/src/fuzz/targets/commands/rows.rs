@@ -3,10 +3,9 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use holdfast_cluster::overloaded::{IpsecMode, MppeKeys, Opened};
 use holdfast_cluster::records::{
-    Caller, ControlRow, EthernetRow, NcpRow, NextLnsRow, PppRow, Prefix, PseudowireRow, Service, SessionRow,
-    SessionState, TunnelRow,
+    Caller, EthernetRow, Grant, IpsecMode, MppeKeys, NcpRow, Opened, PppRow, Prefix, Route, Service,
+    SessionRow, SessionState, TunnelRow,
 };
 use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
 use prost::Message;
@@ -37,7 +36,7 @@ pub(super) fn peer(number: u8) -> SocketAddr {
 
 pub(super) fn tunnel(id: u16, now_ms: u64, [kind, number]: [u8; 2]) -> TunnelRow {
     let dialled = kind & 1 != 0;
-    let mut row = TunnelRow {
+    TunnelRow {
         tunnel_id: id.into(),
         created_ms: now_ms,
         dialled,
@@ -45,13 +44,11 @@ pub(super) fn tunnel(id: u16, now_ms: u64, [kind, number]: [u8; 2]) -> TunnelRow
         peer: Some(peer(number).into()),
         peer_tunnel_id: u32::from(!dialled),
         profile: "any".into(),
+        v3: (kind & 2 != 0).then(Box::default),
+        ipsec: [None, None, Some(IpsecMode::Transport), Some(IpsecMode::Routed)][usize::from(kind >> 2 & 3)]
+            .map(Into::into),
         ..TunnelRow::default()
-    };
-    row.set_control((kind & 2 != 0).then(ControlRow::default));
-    row.set_ipsec_mode(
-        [None, None, Some(IpsecMode::Transport), Some(IpsecMode::Routed)][usize::from(kind >> 2 & 3)],
-    );
-    row
+    }
 }
 
 /// Builds the initial row of a call, with the session kind stored in `call_serial`.
@@ -65,7 +62,7 @@ pub(super) fn call(tunnel: &TunnelRow, id: u16, serial: u32, [kind, other]: [u8;
         ..SessionRow::default()
     };
     if tunnel.is_v3() {
-        row.set_pseudowire(&PseudowireRow::default());
+        row.pseudowire = Some(Box::default());
     }
     match row.call_serial {
         SEQUENCED => row.sequencing_required = true,
@@ -83,7 +80,7 @@ pub(super) fn call(tunnel: &TunnelRow, id: u16, serial: u32, [kind, other]: [u8;
                 static_id: (other & 2 != 0).then_some(u32::from(other & 4)),
                 ..EthernetRow::default()
             };
-            row.set_ethernet(&circuit);
+            row.ethernet = Some(Box::new(circuit));
         }
         _ => {}
     }
@@ -98,52 +95,63 @@ pub(super) fn advance(row: &mut SessionRow, phase: u8, terms: u8, now_ms: u64) {
     if phase < 2 || row.caller.is_some() {
         return;
     }
-    let at = Opened { table_ms: now_ms, elapsed_ms: now_ms };
-    let mut ppp = PppRow { user: vec![b'a' + (terms >> 4 & 1)], interim_interval: 60, ..PppRow::default() };
+    let opened = Some(Opened { table_ms: now_ms, elapsed_ms: now_ms });
+    let mut ppp = PppRow { user: vec![b'a' + (terms >> 4 & 1)], opened, ..PppRow::default() };
+    let line_up = LineRatePolicy { percent: terms & 0x40, ..LineRatePolicy::default() }.to_row();
+    let Grant { vrf, multi_line, quota, .. } = std::mem::take(&mut row.grant);
+    row.grant = Grant {
+        vrf,
+        multi_line,
+        quota,
+        line_up,
+        line_down: line_up,
+        interim_interval_s: Some(60),
+        ..Grant::default()
+    };
     match row.call_serial {
-        ETHERNET if row.is_ethernet() => ppp.open_as_ethernet(at),
-        INBOUND_LEG => {
-            row.next_lns = Some(NextLnsRow::default());
-            ppp.open_as_switched(at);
-        }
-        _ => negotiate(&mut ppp, terms, at),
+        ETHERNET if row.is_ethernet() => ppp.passes_frames = true,
+        INBOUND_LEG => (row.next_lns, ppp.passes_frames) = (Some(Box::default()), true),
+        _ => negotiate(&mut ppp, &mut row.grant, terms),
     }
     if row.call_serial == MPPE {
-        ppp.set_mppe_keys(&MppeKeys { send: [terms; 40], receive: [terms >> 4; 40] });
-    }
-    if phase == 3 {
-        ppp.close_protocols();
-        ppp.set_terminate_cause(1);
+        ppp.mppe = Some(Box::new(MppeKeys { send: vec![terms; 40], receive: vec![terms >> 4; 40] }));
     }
     row.ppp = Some(ppp);
+    if phase == 3 {
+        row.close(Some(1));
+    }
     row.sequence_reserved = row.sequence_reserved.saturating_add(1024);
-    LineRatePolicy::store(row, [LineRatePolicy { percent: terms & 0x40, ..LineRatePolicy::default() }; 2]);
 }
 
-fn negotiate(ppp: &mut PppRow, terms: u8, at: Opened) {
-    let ncp = |protocol, bytes| NcpRow {
-        protocol,
-        open: true,
-        local: vec![1; bytes],
-        peer: vec![2; bytes],
-        ..NcpRow::default()
+fn negotiate(ppp: &mut PppRow, grant: &mut Grant, terms: u8) {
+    let ncp = |bytes| {
+        Some(Box::new(NcpRow {
+            open: true,
+            local: vec![1; bytes],
+            peer: vec![2; bytes],
+            ..NcpRow::default()
+        }))
     };
-    ppp.set_network_protocols([ncp(0x8021, 4), ncp(0x8057, 8)]);
-    ppp.set_opened(at);
-    ppp.addresses.push(Prefix::host(address(terms).into()));
+    (ppp.ipcp, ppp.ipv6cp) = (ncp(4), ncp(8));
+    grant.addresses.push(Prefix::host(address(terms).into()));
     if terms & 0x20 != 0 {
         let link = Ipv6Addr::new(0x2001, 0xdb8, 0, (terms % ADDRESSES).into(), 0, 0, 0, 0);
-        ppp.link_prefix = Some(Prefix { address: link.octets().to_vec(), length: 64 });
-        ppp.addresses.extend(ppp.link_prefix.clone());
-        ppp.routes.push(Prefix { address: vec![203, 0, 113, 0], length: 28 });
+        grant.link_prefix = Some(Prefix { address: link.octets().to_vec(), length: 64 });
+        grant.addresses.extend(grant.link_prefix.clone());
+        grant.routes.push(Route {
+            network: Prefix { address: vec![203, 0, 113, 0], length: 28 },
+            ..Route::default()
+        });
     }
-    ppp.service = (terms & 0x40 != 0).then(|| Service {
-        policy: if terms & 0x80 != 0 { "policed".into() } else { String::new() },
-        rate_down: 10_000_000,
-        filters: vec!["no-mail".into()],
-        rules: vec!["deny in udp from any to any 53".into()],
-        ..Service::default()
-    });
+    if terms & 0x40 != 0 {
+        grant.service = Service {
+            policy: if terms & 0x80 != 0 { "policed".into() } else { String::new() },
+            rate_down: 10_000_000,
+            filters: vec!["no-mail".into()],
+            rules: vec!["deny in udp from any to any 53".into()],
+            ..Service::default()
+        };
+    }
 }
 
 /// The message with one byte of its encoding replaced, if it still decodes.
@@ -169,13 +177,11 @@ pub(super) fn set_extreme<M: Message + Clone>(message: &mut M, [tag, value]: [u8
 
 /// Like [`set_extreme`], for a session's row or one of its nested messages.
 pub(super) fn set_extreme_in_session(row: &mut SessionRow, arguments: [u8; 2]) {
-    match (arguments[0] >> 5, row.ethernet()) {
+    match (arguments[0] >> 5, &mut row.ethernet) {
         (0 | 1, _) => set_extreme(row, arguments),
-        (2 | 3, _) => set_extreme(row.ppp.get_or_insert_default(), arguments),
-        (4 | 5, Some(mut circuit)) => {
-            set_extreme(&mut circuit, arguments);
-            row.set_ethernet(&circuit);
-        }
-        _ => set_extreme(row.ppp.get_or_insert_default().service.get_or_insert_default(), arguments),
+        (2, _) => set_extreme(row.ppp.get_or_insert_default(), arguments),
+        (3, _) => set_extreme(&mut row.grant, arguments),
+        (4 | 5, Some(circuit)) => set_extreme(circuit, arguments),
+        _ => set_extreme(&mut row.grant.service, arguments),
     }
 }

@@ -4,11 +4,13 @@
 
 use holdfast_cluster::Table;
 use holdfast_cluster::commands::{
-    Acknowledge, Assign, ChangeTunnel, Command, CommandBatch, CreateTunnel, ExtensionChange, FinalTraffic,
-    Finalize, Move, PutSession, Raise, Reclaim, RemoveSession, RemoveTunnel, SessionKey, StopTime, Take,
-    Tick, TunnelUpdate,
+    Acknowledge, Assign, ChangeTunnel, Command, CommandBatch, CreateTunnel, FinalTraffic, Finalize, Move,
+    PutSession, Raise, Reclaim, RemoveSession, RemoveTunnel, SessionKey, StopTime, Take, Tick, TunnelAnswer,
+    TunnelUpdate,
 };
 use holdfast_cluster::limits::{COMMAND_VERSION, TABLE_TIME_JUMP_MAX_MS};
+use holdfast_cluster::migrate::v17::ExtensionEntry;
+use holdfast_cluster::migrate::v17::extension_change::Action;
 use holdfast_cluster::records::{MultiLine, SessionRow, TunnelRow, TunnelState, Vrf};
 use holdfast_protocol::{SessionId, TunnelId};
 
@@ -71,7 +73,7 @@ impl CommandSequenceBuilder {
                 let key =
                     |(tunnel, session)| SessionKey { any_user: true, ..SessionKey::new(tunnel, session) };
                 match operation {
-                    4 => self.put_line(change, id, row, a),
+                    4 => self.put_line(change, row, a),
                     _ => self.put(change, Some(row), holder.map(key)),
                 }
             }
@@ -79,7 +81,7 @@ impl CommandSequenceBuilder {
                 let remove = RemoveSession { session_id: session_id.into(), ..RemoveSession::default() };
                 self.push(ChangeTunnel { sessions: vec![remove.into()], ..change });
             }
-            7 | 8 => self.push(Command::from(change).with_extensions(vec![extension(id, arguments)])),
+            7 | 8 => self.push(extension(&change, id, arguments)),
             9 => self.push(RemoveTunnel { tunnel_id, generation }),
             10 => self.push(Reclaim { tunnel_id, generation: generation.saturating_add(1) }),
             11..=15 => self.cluster_step(operation, tunnel_id >> 8, a),
@@ -170,17 +172,16 @@ impl CommandSequenceBuilder {
 
     /// Puts a session that may share all its addresses with the other lines of one of two customers, in
     /// the default VRF or in another one.
-    fn put_line(&mut self, mut change: ChangeTunnel, id: SessionId, row: SessionRow, bits: u8) {
+    fn put_line(&mut self, change: ChangeTunnel, mut row: SessionRow, bits: u8) {
         let line = MultiLine {
             is_named: bits >> 6 == 3,
             metric: (bits >> 6).into(),
-            shared: row.ppp.iter().flat_map(|ppp| ppp.addresses.clone()).collect(),
+            shared: row.grant.addresses.clone(),
             ..MultiLine::default()
         };
-        change.sessions = vec![PutSession { row: Some(row), replaces: None }.into()];
-        let vrf = (bits & 0x20 != 0).then(|| ExtensionChange::set(&Vrf::new(1, "red".to_owned())));
-        let entries = vrf.into_iter().chain([ExtensionChange::set(&line)]).map(|entry| entry.of_session(id));
-        self.push(Command::from(change).with_extensions(entries.collect()));
+        let vrf = (bits & 0x20 != 0).then(|| Box::new(Vrf { id: 1, name: "red".to_owned() }));
+        (row.grant.vrf, row.grant.multi_line) = (vrf.or(row.grant.vrf), Some(Box::new(line)));
+        self.put(change, Some(row), None);
     }
 
     fn push(&mut self, command: impl Into<Command>) {
@@ -197,23 +198,25 @@ impl CommandSequenceBuilder {
 fn update(row: &TunnelRow, [state, port]: [u8; 2]) -> TunnelUpdate {
     let mut update = TunnelUpdate { state: Some(i32::from(state & 3).max(1)), ..TunnelUpdate::default() };
     if row.dialled && row.state() == TunnelState::HalfOpen {
-        update.peer_tunnel_id = Some(9);
-        update.set_window_and_port(4, Some(port.into()));
-        match row.control() {
-            Some(control) => update.set_v3_answer(Vec::new(), (state & 4 == 0).then_some(control)),
-            None => update.set_v2_answer(Vec::new()),
-        }
+        let v3 = row.v3.as_deref().filter(|_| state & 4 == 0).cloned();
+        update.answer = Some(TunnelAnswer {
+            peer_tunnel_id: 9,
+            peer_window: 4,
+            reply_port: port.into(),
+            host_name: Vec::new(),
+            v3,
+        });
     }
     update
 }
 
-/// Builds a change to a row's extension list. The bits of `flags` select the tunnel's list instead of the
+/// Builds a command of table version 17 that changes a row's extension list. The bits of `flags` select the tunnel's list instead of the
 /// session's (1), removal (2), the mandatory flag (4) and a tag up to 16 (8), which the higher bits choose.
-fn extension(session: SessionId, [flags, value]: [u8; 2]) -> ExtensionChange {
+fn extension(change: &ChangeTunnel, session: SessionId, [flags, value]: [u8; 2]) -> Command {
     let tag = if flags & 8 != 0 { 1 + u32::from(flags >> 4) } else { 9_000 };
-    let change = match flags & 2 {
-        0 => ExtensionChange::set_encoded(tag, flags & 4 != 0, vec![8, value]),
-        _ => ExtensionChange::clear(tag),
+    let action = match flags & 2 {
+        0 => Action::Set(ExtensionEntry { tag, mandatory: flags & 4 != 0, value: vec![8, value] }),
+        _ => Action::Clear(tag),
     };
-    if flags & 1 != 0 { change } else { change.of_session(session) }
+    Command::with_v17_extension(change, if flags & 1 != 0 { 0 } else { session.get().into() }, action)
 }

@@ -109,7 +109,7 @@ fn route_distance_becomes_the_metric_and_unused_options_are_reported() {
 fn the_earliest_expiry_date_applies_and_a_past_one_rejects() {
     let date = |text: &'static str| (14122, 9, text.as_bytes());
     let two = login("", &[date("2026-12-25T01:00:08+07:00"), date("2027-01-01T00:00:00Z")]);
-    assert_eq!(two.accepted().expires_unix_s, Some(NOW_UNIX_S + 8));
+    assert_eq!(two.accepted().grant.expires_unix_s, Some(NOW_UNIX_S + 8));
     for past in ["2026-12-24T18:00:00Z", "1970-01-01T00:00:00Z", "1969-12-31T00:00:00Z"] {
         assert_eq!(login("", &[date(past)]).profile, Err(EXPIRED.to_owned()), "{past}");
     }

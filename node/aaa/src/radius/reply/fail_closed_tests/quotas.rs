@@ -12,7 +12,7 @@ const NINE: &[u8] = &[0, 0, 0, 9];
 
 /// The limits for upload, download and total.
 fn limits(more: &str, sent: &[RawAttribute<'_>]) -> Option<[u64; 3]> {
-    let quota = login(more, sent).accepted().quota.clone()?;
+    let quota = login(more, sent).accepted().grant.quota.clone()?;
     Some([quota.up, quota.down, quota.total])
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_cluster::records::{RouteTags, SessionRow};
+use holdfast_cluster::records::SessionRow;
 use holdfast_config::AnycastConfig;
 use holdfast_io::anycast::SubscriberRoutes;
 use holdfast_io::anycast::announcer::MetricOffsets;
@@ -14,9 +14,12 @@ use ipnet::IpNet;
 pub(super) type SessionOffsets = BTreeMap<SessionIds, MetricOffsets>;
 
 /// The offsets of one session's routes.
-pub(crate) fn metric_offsets(anycast: &AnycastConfig, row: &SessionRow, tags: &RouteTags) -> MetricOffsets {
-    let routes = row.ppp.iter().flat_map(|ppp| &ppp.routes).zip(&tags.tags);
-    routes.filter_map(|(prefix, tag)| Some((super::net(prefix)?, anycast.metric_offset(*tag)?))).collect()
+pub(crate) fn metric_offsets(anycast: &AnycastConfig, row: &SessionRow) -> MetricOffsets {
+    row.grant
+        .routes
+        .iter()
+        .filter_map(|route| Some((super::net(&route.network)?, anycast.metric_offset(route.tag)?)))
+        .collect()
 }
 
 /// The offsets that the announcer of one VRF has.

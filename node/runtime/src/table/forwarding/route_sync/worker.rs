@@ -18,7 +18,6 @@ use ipnet::IpNet;
 
 use super::tags::{AnnouncedOffsets, SessionOffsets};
 use super::{NetworksOfVrf, PendingRouteChanges, RankedRow};
-use crate::table::forwarding::address;
 use crate::table::forwarding::ipsec_transport_node::HOLDER_GROUP;
 use crate::table::indexes::directory::TunnelSessionIndex;
 use crate::vrfs::VrfMonitor;
@@ -145,7 +144,7 @@ impl RouteSyncWorker {
 
     /// Adds or removes the networks of a row.
     fn update_networks(&mut self, ids: SessionIds, row: &SessionRow, is_gained: bool) {
-        let address = address(row).map(|address| IpNet::from(IpAddr::V4(address)));
+        let address = row.grant.ipv4_address().map(|address| IpNet::from(IpAddr::V4(address)));
         for net in address.into_iter().chain(super::retained_prefixes(row).into_iter().map(|route| route.net))
         {
             self.outside.set(net, None, is_gained);

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use holdfast_aaa::coa::session_match;
 use holdfast_cluster::Initiator;
-use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
 use holdfast_config::Config;
 use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId};
@@ -217,16 +216,11 @@ impl TunnelSessionIndex {
         }
     }
 
-    /// Replaces a session's row and extensions by equal ones, so that only one copy stays in memory. Returns whether
+    /// Replaces a session's row by an equal one, so that only one copy stays in memory. Returns whether
     /// they were equal.
-    pub(in crate::table) fn share_row(
-        &self,
-        session: SessionIds,
-        row: &Arc<SessionRow>,
-        list: &Extensions,
-    ) -> bool {
-        let entry = self.sessions.get_mut(&session).filter(|it| it.row == *row && it.extensions == *list);
-        entry.map(|mut it| (it.row, it.extensions) = (row.clone(), list.clone())).is_some()
+    pub(in crate::table) fn share_row(&self, session: SessionIds, row: &Arc<SessionRow>) -> bool {
+        let entry = self.sessions.get_mut(&session).filter(|it| it.row == *row);
+        entry.map(|mut it| it.row = row.clone()).is_some()
     }
 
     /// Adds or updates a session, and returns its previous entry.
@@ -243,7 +237,7 @@ impl TunnelSessionIndex {
             self.reserved.remove_if(&session, |_, reserved| *reserved == address);
         }
         let (names, row) = (session_match::identifier_hashes(&facts.row), facts.row.clone());
-        let user = online_user(&row, &facts.extensions);
+        let user = online_user(&row);
         let before = self.sessions.insert(session, Box::new(facts));
         self.counts.replace(session.0, before.as_ref().map(|before| &*before.row), Some(&row));
         let names_before = before.as_ref().map(|before| session_match::identifier_hashes(&before.row));
