@@ -13,26 +13,46 @@ pub mod timeline;
 pub mod top_sessions;
 pub mod why_summary;
 
-use crate::server::ITEMS_PER_PAGE;
 use crate::{
-    ApiBackend, ApiError, Client, ClientError, ErrorCode, Reply, Request, SessionInfo, TunnelInfo,
+    Answer, ApiBackend, ApiError, Client, ClientError, ErrorCode, Reply, Request, SessionInfo, TunnelInfo,
     TunnelOrSessionId,
 };
 
 /// A node, either behind its control socket or in this process.
 #[allow(async_fn_in_trait, reason = "callers know the type, and so whether its futures are Send")]
 pub trait NodeApi {
-    async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError>;
+    /// Sends a request, and calls `take` with each reply.
+    async fn each_reply(&mut self, request: Request, take: impl FnMut(Reply)) -> Result<(), ApiError>;
+
+    async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError> {
+        let mut tunnels = Vec::new();
+        let take = |reply| {
+            if let Reply::Tunnel(tunnel) = reply {
+                tunnels.push(*tunnel);
+            }
+        };
+        self.each_reply(Request::Tunnels, take).await?;
+        Ok(tunnels)
+    }
 
     /// Calls `take` with each session of `user`, or with every session if `user` is `None`.
     async fn each_session(
         &mut self,
         user: Option<&str>,
-        take: impl FnMut(SessionInfo),
-    ) -> Result<(), ApiError>;
+        mut take: impl FnMut(SessionInfo),
+    ) -> Result<(), ApiError> {
+        let take = |reply| {
+            if let Reply::Session(info) = reply {
+                take(*info);
+            }
+        };
+        self.each_reply(Request::Sessions { user: user.map(str::to_owned) }, take).await
+    }
 
     /// Disconnects a session or a tunnel.
-    async fn end(&mut self, id: TunnelOrSessionId) -> Result<(), ApiError>;
+    async fn end(&mut self, id: TunnelOrSessionId) -> Result<(), ApiError> {
+        self.each_reply(Request::Disconnect { id }, drop).await
+    }
 }
 
 /// The node in this process.
@@ -40,74 +60,29 @@ pub trait NodeApi {
 pub struct LocalNode<B>(pub std::sync::Arc<B>);
 
 impl<B: ApiBackend> NodeApi for LocalNode<B> {
-    async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError> {
-        let (mut tunnels, mut after) = (Vec::new(), None);
-        loop {
-            let page = self.0.tunnels(after, ITEMS_PER_PAGE).await?;
-            tunnels.extend(page.items);
-            let Some(next) = page.after else {
-                return Ok(tunnels);
-            };
-            after = Some(next);
-        }
-    }
-
-    async fn each_session(
-        &mut self,
-        user: Option<&str>,
-        mut take: impl FnMut(SessionInfo),
-    ) -> Result<(), ApiError> {
+    async fn each_reply(&mut self, request: Request, mut take: impl FnMut(Reply)) -> Result<(), ApiError> {
         let mut after = None;
-        loop {
-            let page = self.0.sessions(user, after, ITEMS_PER_PAGE).await?;
+        while let Answer::Replies(page) = self.0.handle(request.clone(), after).await? {
             page.items.into_iter().for_each(&mut take);
-            let Some(next) = page.after else { return Ok(()) };
-            after = Some(next);
+            after = page.after;
+            if after.is_none() {
+                break;
+            }
         }
-    }
-
-    async fn end(&mut self, id: TunnelOrSessionId) -> Result<(), ApiError> {
-        self.0.disconnect(id).await.map(drop)
+        Ok(())
     }
 }
 
-/// The methods block, which is harmless in a command that does nothing else.
+/// A request blocks, which is harmless in a command that does nothing else.
 impl NodeApi for Client {
-    async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError> {
-        let mut tunnels = Vec::new();
-        send_request(self, Request::Tunnels, |reply| {
-            if let Reply::Tunnel(tunnel) = reply {
-                tunnels.push(*tunnel);
-            }
-        })?;
-        Ok(tunnels)
-    }
-
-    async fn each_session(
-        &mut self,
-        user: Option<&str>,
-        mut take: impl FnMut(SessionInfo),
-    ) -> Result<(), ApiError> {
-        let user = user.map(str::to_owned);
-        send_request(self, Request::Sessions { user }, |reply| {
-            if let Reply::Session(info) = reply {
-                take(*info);
-            }
+    async fn each_reply(&mut self, request: Request, mut take: impl FnMut(Reply)) -> Result<(), ApiError> {
+        let result = self.request(request, |reply| {
+            take(reply);
+            Ok(())
+        });
+        result.map_err(|error| match error {
+            ClientError::Refused(error) => error,
+            error => ApiError::new(ErrorCode::Unavailable, error.to_string()),
         })
     }
-
-    async fn end(&mut self, id: TunnelOrSessionId) -> Result<(), ApiError> {
-        send_request(self, Request::Disconnect { id }, drop)
-    }
-}
-
-fn send_request(client: &mut Client, request: Request, mut take: impl FnMut(Reply)) -> Result<(), ApiError> {
-    let result = client.request(request, |reply| {
-        take(reply);
-        Ok(())
-    });
-    result.map_err(|error| match error {
-        ClientError::Refused(error) => error,
-        error => ApiError::new(ErrorCode::Unavailable, error.to_string()),
-    })
 }

@@ -64,7 +64,7 @@ pub use pseudowire::EthernetInfo;
 pub use quota::{QuotaBalance, SessionQuota};
 pub use radius_attributes::AttributeCount;
 pub use request_options::RequestOptions;
-pub use server::{ApiBackend, serve};
+pub use server::{Answer, ApiBackend, serve};
 pub use service_sources::{SessionSources, SettingOrigin, SettingSource};
 pub use site::SiteInfo;
 pub use support_facts::{SupportFacts, SupportFile};

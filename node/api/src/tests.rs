@@ -7,12 +7,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::NodeId;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_telemetry::metrics::{Limit, Metrics};
-use tokio::sync::mpsc;
 
-use super::server::{MAX_CONNECTIONS, MAX_REQUEST};
+use super::server::{ITEMS_PER_PAGE, MAX_CONNECTIONS, MAX_REQUEST};
 use super::*;
 
 /// The number of sessions on a large node.
@@ -37,103 +35,48 @@ fn index_after(after: Option<TunnelOrSessionId>) -> u32 {
     }
 }
 
+fn sessions(user: Option<&str>, after: Option<TunnelOrSessionId>) -> Page<SessionInfo> {
+    let start = index_after(after);
+    let end = (start + ITEMS_PER_PAGE as u32).min(SESSIONS);
+    let info = |index: u32| {
+        let (tunnel, session) = ids(index);
+        let user = format!("user{}", index % 10);
+        SessionInfo { tunnel_id: tunnel.get(), session_id: session.get(), user, ..SessionInfo::default() }
+    };
+    let wanted = |info: &SessionInfo| user.is_none_or(|user| user == info.user);
+    let items = (start..end).map(info).filter(wanted).collect();
+    let last = end.checked_sub(1).filter(|_| end < SESSIONS).map(ids);
+    Page { items, after: last.map(|(tunnel, session)| TunnelOrSessionId::Session(tunnel, session)) }
+}
+
 impl ApiBackend for FakeBackend {
-    async fn status(&self, counters: bool) -> Result<StatusReport, ApiError> {
-        let counters = if counters { Metrics::default().counters() } else { Vec::new() };
-        Ok(StatusReport { node: "fake".to_owned(), counters, ..StatusReport::default() })
-    }
-
-    async fn tunnels(&self, _: Option<TunnelOrSessionId>, _: usize) -> Result<Page<TunnelInfo>, ApiError> {
-        Err(ApiError::new(ErrorCode::Unavailable, "still starting"))
-    }
-
-    async fn holder(&self, _: std::net::IpAddr, _: u64) -> Result<super::HolderReport, ApiError> {
-        Ok(Default::default())
-    }
-
-    async fn series(&self, _: super::QualityQueryTarget, _: u64) -> Result<super::SeriesReport, ApiError> {
-        Ok(Default::default())
-    }
-
-    async fn lacs(&self) -> Result<Vec<super::LacInfo>, ApiError> {
-        Ok(Default::default())
-    }
-
-    async fn pseudowires(&self) -> Result<Vec<super::EthernetInfo>, ApiError> {
-        Ok(Vec::new())
-    }
-
-    async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
-        Ok(Vec::new())
-    }
-
-    async fn sessions(
-        &self,
-        user: Option<&str>,
-        after: Option<TunnelOrSessionId>,
-        limit: usize,
-    ) -> Result<Page<SessionInfo>, ApiError> {
-        let start = index_after(after);
-        let end = (start + limit as u32).min(SESSIONS);
-        let info = |index: u32| {
-            let (tunnel, session) = ids(index);
-            let user = format!("user{}", index % 10);
-            SessionInfo { tunnel_id: tunnel.get(), session_id: session.get(), user, ..SessionInfo::default() }
-        };
-        let wanted = |info: &SessionInfo| user.is_none_or(|user| user == info.user);
-        let items = (start..end).map(info).filter(wanted).collect();
-        let last = end.checked_sub(1).filter(|_| end < SESSIONS).map(ids);
-        Ok(Page { items, after: last.map(|(tunnel, session)| TunnelOrSessionId::Session(tunnel, session)) })
-    }
-
-    async fn find(&self, query: &str) -> Result<Vec<SessionInfo>, ApiError> {
-        Err(ApiError::new(ErrorCode::NotFound, query))
-    }
-
-    async fn why(&self, query: &str, _: bool) -> Result<WhyReport, ApiError> {
-        Err(ApiError::new(ErrorCode::NotFound, query))
-    }
-
-    async fn trace(&self, _: &str, _: Duration, _: bool) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
-        Ok(mpsc::channel(1).1)
-    }
-
-    async fn forget(&self, user: &str) -> Result<Reply, ApiError> {
-        Err(ApiError::new(ErrorCode::NotFound, user))
-    }
-
-    async fn disconnect(&self, id: TunnelOrSessionId) -> Result<u64, ApiError> {
-        match id {
-            TunnelOrSessionId::Tunnel(_) => Ok(2),
-            TunnelOrSessionId::Session(..) => {
-                Err(ApiError::new(ErrorCode::NotFound, format!("there is no session {id}")))
+    async fn handle(&self, request: Request, after: Option<TunnelOrSessionId>) -> Result<Answer, ApiError> {
+        let reply = match request {
+            Request::Status { counters } => {
+                let counters = if counters { Metrics::default().counters() } else { Vec::new() };
+                Reply::Status(Box::new(StatusReport {
+                    node: "fake".to_owned(),
+                    counters,
+                    ..StatusReport::default()
+                }))
             }
-        }
-    }
-
-    async fn shutdown(&self, _: bool) -> Result<u64, ApiError> {
-        Ok(SESSIONS.into())
-    }
-
-    async fn reload(&self) -> Result<ReloadReport, ApiError> {
-        Ok(ReloadReport {
-            effects: Vec::new(),
-            applied: vec!["user a: added".to_owned()],
-            needs_restart: Vec::new(),
-            warnings: Vec::new(),
-        })
-    }
-
-    async fn cluster(&self, _: ClusterOperation) -> Result<ClusterStatus, ApiError> {
-        Err(ApiError::new(ErrorCode::NotFound, "alone"))
-    }
-
-    async fn revoke(&self, _: &str, _: NodeId) -> Result<ClusterStatus, ApiError> {
-        Err(ApiError::new(ErrorCode::NotFound, "alone"))
-    }
-
-    async fn inject(&self, _: InjectedFault) -> Result<(), ApiError> {
-        Err(ApiError::new(ErrorCode::NotAllowed, "not for fault injection"))
+            Request::Sessions { user } => {
+                return Ok(Answer::page(sessions(user.as_deref(), after), Reply::Session));
+            }
+            Request::Disconnect { id: TunnelOrSessionId::Tunnel(_) } => Reply::Disconnected { sessions: 2 },
+            Request::Disconnect { id } => {
+                return Err(ApiError::new(ErrorCode::NotFound, format!("there is no session {id}")));
+            }
+            Request::Shutdown { .. } => Reply::ShuttingDown { sessions: SESSIONS.into() },
+            Request::Reload => Reply::Reloaded(ReloadReport {
+                effects: Vec::new(),
+                applied: vec!["user a: added".to_owned()],
+                needs_restart: Vec::new(),
+                warnings: Vec::new(),
+            }),
+            _ => return Err(ApiError::new(ErrorCode::Unavailable, "still starting")),
+        };
+        Ok(reply.into())
     }
 }
 

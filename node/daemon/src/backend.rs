@@ -2,6 +2,7 @@
 
 mod forwarding_audit;
 mod listing;
+mod requests;
 mod status;
 
 use std::net::IpAddr;
@@ -22,10 +23,10 @@ use crate::watchers::reachability::RoutingStatus;
 use crate::watchers::readiness::{ReadinessSources, ServiceProblem};
 use holdfast_aaa::Filters;
 use holdfast_api::{
-    ApiBackend, ApiError, ClusterOperation, ClusterStatus, Condition, ConfigOperation, ErrorCode,
-    EthernetInfo, HolderReport, InjectedFault, LacInfo, OperatorAction, Page, QualityQueryTarget,
-    ReloadReport, Reply, SeriesReport, SessionInfo, SiteInfo, StatusReport, TimelineQuery, TimelineReport,
-    TraceLine, TunStatus, TunnelInfo, TunnelOrSessionId, WhyReport,
+    ApiError, ClusterOperation, ClusterStatus, Condition, ConfigOperation, ErrorCode, EthernetInfo,
+    HolderReport, InjectedFault, LacInfo, Page, QualityQueryTarget, ReloadReport, Reply, SeriesReport,
+    SessionInfo, SiteInfo, StatusReport, TimelineQuery, TimelineReport, TraceLine, TunStatus, TunnelInfo,
+    TunnelOrSessionId, WhyReport,
 };
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{ThreadProgressRegistry, clock};
@@ -237,8 +238,9 @@ impl NodeBackend {
     }
 }
 
-impl ApiBackend for NodeBackend {
-    async fn status(&self, with_counters: bool) -> Result<StatusReport, ApiError> {
+impl NodeBackend {
+    /// Returns the status report, including all counters if `with_counters` is set.
+    pub async fn status(&self, with_counters: bool) -> Result<StatusReport, ApiError> {
         // Wait for the table's thread, so that the report includes the effect of the operator's last command.
         self.table_time().await;
         let (shared, node) = (&self.shared, self.shared.clone());
@@ -291,7 +293,8 @@ impl ApiBackend for NodeBackend {
         })
     }
 
-    async fn tunnels(
+    /// Returns up to `limit` tunnels, ordered by ID and starting after the cursor `after`.
+    pub async fn tunnels(
         &self,
         after: Option<TunnelOrSessionId>,
         limit: usize,
@@ -331,17 +334,18 @@ impl ApiBackend for NodeBackend {
         }
     }
 
-    async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
+    pub async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
         let (_, elapsed_ms) = self.table_time().await;
         Ok(sites::list(&self.shared, elapsed_ms))
     }
 
-    async fn pseudowires(&self) -> Result<Vec<EthernetInfo>, ApiError> {
+    pub async fn pseudowires(&self) -> Result<Vec<EthernetInfo>, ApiError> {
         let (_, elapsed_ms) = self.table_time().await;
         Ok(super::queries::pseudowires::all(&self.shared, &self.process.checkpoint, elapsed_ms))
     }
 
-    async fn sessions(
+    /// Returns up to `limit` sessions of `user` or of all users, ordered by ID and starting after the cursor `after`.
+    pub async fn sessions(
         &self,
         user: Option<&str>,
         after: Option<TunnelOrSessionId>,
@@ -367,12 +371,14 @@ impl ApiBackend for NodeBackend {
         Ok(self.page(&rows, limit, now))
     }
 
-    async fn find(&self, query: &str) -> Result<Vec<SessionInfo>, ApiError> {
+    /// Returns the sessions that match the search text `query`.
+    pub async fn find(&self, query: &str) -> Result<Vec<SessionInfo>, ApiError> {
         self.update_counters().await;
         why::find(&self.shared, &self.process, query).await
     }
 
-    async fn why(&self, query: &str, all: bool) -> Result<WhyReport, ApiError> {
+    /// Returns the `holdfast why` report for the subscribers that match the search text `query`.
+    pub async fn why(&self, query: &str, all: bool) -> Result<WhyReport, ApiError> {
         self.update_counters().await;
         match all {
             true => why::export(&self.shared, &self.process, query).await,
@@ -382,11 +388,12 @@ impl ApiBackend for NodeBackend {
         }
     }
 
-    async fn holder(&self, address: IpAddr, at_unix_s: u64) -> Result<HolderReport, ApiError> {
+    /// Returns the subscribers that held an address at a given time.
+    pub async fn holder(&self, address: IpAddr, at_unix_s: u64) -> Result<HolderReport, ApiError> {
         why::holder(&self.shared, &self.process, (address, None), at_unix_s, None).await
     }
 
-    async fn holder_in_vrf(
+    pub async fn holder_in_vrf(
         &self,
         address: IpAddr,
         vrf: String,
@@ -395,7 +402,8 @@ impl ApiBackend for NodeBackend {
         why::holder(&self.shared, &self.process, (address, Some(vrf)), at_unix_s, None).await
     }
 
-    async fn series(&self, of: QualityQueryTarget, seconds: u64) -> Result<SeriesReport, ApiError> {
+    /// Returns the measurements of a line or LAC for the last `seconds`.
+    pub async fn series(&self, of: QualityQueryTarget, seconds: u64) -> Result<SeriesReport, ApiError> {
         let of = match of {
             QualityQueryTarget::Lac(name) => QualityQueryTarget::Lac(self.qualify_gone_lac(name)),
             of => of,
@@ -403,30 +411,28 @@ impl ApiBackend for NodeBackend {
         quality::series(&self.shared, &self.process.quality, of, seconds).await
     }
 
-    async fn lacs(&self) -> Result<Vec<LacInfo>, ApiError> {
+    /// Lists all LACs that have a tunnel.
+    pub async fn lacs(&self) -> Result<Vec<LacInfo>, ApiError> {
         let lacs = quality::lacs(&self.shared, &self.process.quality).await;
         status_warnings::check_lac_loss(&self.process, &lacs);
         Ok(lacs)
     }
 
-    async fn problems(&self) -> Result<Vec<Condition>, ApiError> {
+    /// Lists the problems of the whole cluster, the newest first.
+    pub async fn problems(&self) -> Result<Vec<Condition>, ApiError> {
         self.lacs().await?;
         self.current_problems().await
     }
 
-    async fn dismiss(&self, subject: &str, code: Option<&str>) -> Result<Vec<Condition>, ApiError> {
+    pub async fn dismiss(&self, subject: &str, code: Option<&str>) -> Result<Vec<Condition>, ApiError> {
         problems::dismiss(self, subject, code).await
     }
 
-    async fn timeline(&self, query: TimelineQuery) -> Result<TimelineReport, ApiError> {
+    pub async fn timeline(&self, query: TimelineQuery) -> Result<TimelineReport, ApiError> {
         self.process.history.timeline().report(query).await
     }
 
-    fn record_action(&self, action: OperatorAction, failure: Option<&ApiError>) {
-        self.process.history.timeline().record_action(action, failure);
-    }
-
-    async fn trace(
+    pub async fn trace(
         &self,
         query: &str,
         time: Duration,
@@ -435,11 +441,12 @@ impl ApiBackend for NodeBackend {
         trace::begin(&self.shared, query, time, with_packets)
     }
 
-    async fn forget(&self, user: &str) -> Result<Reply, ApiError> {
+    pub async fn forget(&self, user: &str) -> Result<Reply, ApiError> {
         why::forget(&self.shared, user).await
     }
 
-    async fn disconnect(&self, id: TunnelOrSessionId) -> Result<u64, ApiError> {
+    /// Starts disconnecting a tunnel or a session, and returns the number of affected sessions.
+    pub async fn disconnect(&self, id: TunnelOrSessionId) -> Result<u64, ApiError> {
         let shared = &self.shared;
         frozen_queries::refuse_if_frozen(shared)?;
         disconnect::wait_if_unknown(shared, id).await;
@@ -461,11 +468,8 @@ impl ApiBackend for NodeBackend {
         Ok(sessions)
     }
 
-    async fn check_shutdown(&self) -> Result<(), ApiError> {
-        shutdown::announce_and_check(&self.shared).await
-    }
-
-    async fn shutdown(&self, disconnect: bool) -> Result<u64, ApiError> {
+    /// Starts the shutdown, and returns the number of sessions that are disconnected or kept.
+    pub async fn shutdown(&self, disconnect: bool) -> Result<u64, ApiError> {
         if disconnect {
             frozen_queries::refuse_if_frozen(&self.shared)?;
         }
@@ -480,16 +484,11 @@ impl ApiBackend for NodeBackend {
         Ok(self.shared.directory.sessions() as u64)
     }
 
-    async fn disconnect_outcome(&self) -> Result<(), ApiError> {
-        let outcome = self.shared.table.published().accounting.at_shutdown.wait().await;
-        outcome.clone().map_err(|left| ApiError::new(ErrorCode::Unavailable, left))
-    }
-
-    async fn reload(&self) -> Result<ReloadReport, ApiError> {
+    pub async fn reload(&self) -> Result<ReloadReport, ApiError> {
         self.reload_on_request().await
     }
 
-    async fn cluster(&self, operation: ClusterOperation) -> Result<ClusterStatus, ApiError> {
+    pub async fn cluster(&self, operation: ClusterOperation) -> Result<ClusterStatus, ApiError> {
         drain_and_rebalance::execute(&self.shared, &self.process, operation).await
     }
 
@@ -506,19 +505,12 @@ impl ApiBackend for NodeBackend {
         }
     }
 
-    async fn finalize(&self) -> Result<holdfast_api::Finalized, ApiError> {
+    pub async fn finalize(&self) -> Result<holdfast_api::Finalized, ApiError> {
         self.process.finalization.finalize(&self.shared).await
     }
 
-    async fn revoke(&self, certificate: &str, node: NodeId) -> Result<ClusterStatus, ApiError> {
+    pub async fn revoke(&self, certificate: &str, node: NodeId) -> Result<ClusterStatus, ApiError> {
         drain_and_rebalance::revoke(&self.shared, &self.process, certificate, node).await
-    }
-
-    fn user_of(&self, id: TunnelOrSessionId) -> Option<String> {
-        let TunnelOrSessionId::Session(tunnel, session) = id else {
-            return None;
-        };
-        self.shared.directory.session(tunnel, session)?.row.user().map(names::text)
     }
 
     async fn audit_forwarding(&self) -> Result<Reply, ApiError> {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use holdfast_api::{ApiBackend, ApiError, ErrorCode, SupportFacts, SupportFile};
+use holdfast_api::{ApiError, ErrorCode, SupportFacts, SupportFile};
 use holdfast_cluster::NodeId;
 use holdfast_config::{LenientConfig, ReloadDiff};
 use holdfast_io::{clock, host_facts};

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use holdfast_api::{
-    ApiBackend, ApiError, ClusterOperation, ClusterStatus, ErrorCode, InjectedFault, Listener,
-    OperatorAction, Page, ReloadReport, Reply, SessionInfo, SiteInfo, StatusReport, TableFailure,
-    TimelineQuery, TimelineReport, TraceLine, TunnelInfo, TunnelOrSessionId, WhyReport,
+    Answer, ApiBackend, ApiError, ClusterOperation, ErrorCode, Listener, OperatorAction, Reply, Request,
+    TableFailure, TunnelOrSessionId,
 };
 use holdfast_cluster::NodeId;
 use holdfast_config::Config;
@@ -19,7 +18,6 @@ use holdfast_members::Members;
 use holdfast_monitoring::timeline::Timeline;
 use holdfast_runtime::table::TableHandle;
 use holdfast_telemetry::metrics::Metrics;
-use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::StartError;
@@ -189,119 +187,27 @@ pub(crate) fn describe_wait_reason(node: NodeId, members: Option<&Members>) -> S
     }
 }
 
-impl StartupCommandHandler {
-    fn refusal<T>(&self) -> Result<T, ApiError> {
-        Err(ApiError::new(ErrorCode::Unavailable, self.0.text()))
-    }
-}
-
 impl ApiBackend for StartupCommandHandler {
-    async fn status(&self, _counters: bool) -> Result<StatusReport, ApiError> {
-        self.refusal()
-    }
-
-    async fn tunnels(
-        &self,
-        _after: Option<TunnelOrSessionId>,
-        _limit: usize,
-    ) -> Result<Page<TunnelInfo>, ApiError> {
-        self.refusal()
-    }
-
-    async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
-        self.refusal()
-    }
-
-    async fn holder(&self, _: std::net::IpAddr, _: u64) -> Result<holdfast_api::HolderReport, ApiError> {
-        self.refusal()
-    }
-
-    async fn series(
-        &self,
-        _: holdfast_api::QualityQueryTarget,
-        _: u64,
-    ) -> Result<holdfast_api::SeriesReport, ApiError> {
-        self.refusal()
-    }
-
-    async fn lacs(&self) -> Result<Vec<holdfast_api::LacInfo>, ApiError> {
-        self.refusal()
-    }
-
-    async fn pseudowires(&self) -> Result<Vec<holdfast_api::EthernetInfo>, ApiError> {
-        self.refusal()
-    }
-
-    async fn sessions(
-        &self,
-        _user: Option<&str>,
-        _after: Option<TunnelOrSessionId>,
-        _limit: usize,
-    ) -> Result<Page<SessionInfo>, ApiError> {
-        self.refusal()
-    }
-
-    async fn find(&self, _query: &str) -> Result<Vec<SessionInfo>, ApiError> {
-        self.refusal()
-    }
-
-    async fn why(&self, _query: &str, _all: bool) -> Result<WhyReport, ApiError> {
-        self.refusal()
-    }
-
-    async fn trace(
-        &self,
-        _query: &str,
-        _time: Duration,
-        _with_packets: bool,
-    ) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
-        self.refusal()
-    }
-
-    async fn timeline(&self, query: TimelineQuery) -> Result<TimelineReport, ApiError> {
-        match self.0.timeline.get() {
-            Some(timeline) => timeline.report(query).await,
-            None => self.refusal(),
-        }
+    async fn handle(&self, request: Request, _after: Option<TunnelOrSessionId>) -> Result<Answer, ApiError> {
+        let reply = match request {
+            Request::Timeline(query) if let Some(timeline) = self.0.timeline.get() => {
+                Reply::Timeline(Box::new(timeline.report(query).await?))
+            }
+            Request::Cluster { operation: ClusterOperation::Promote { force } }
+                if let (Some((config, table)), Some(members)) =
+                    (self.0.loaded.get(), self.0.members.get()) =>
+            {
+                Reply::Cluster(Box::new(PromotionCandidate { config, members, table }.promote(force).await?))
+            }
+            _ => return Err(ApiError::new(ErrorCode::Unavailable, self.0.text())),
+        };
+        Ok(reply.into())
     }
 
     fn record_action(&self, action: OperatorAction, failure: Option<&ApiError>) {
         if let (Some(timeline), None) = (self.0.timeline.get(), failure) {
             timeline.record_action(action, None);
         }
-    }
-
-    async fn forget(&self, _user: &str) -> Result<Reply, ApiError> {
-        self.refusal()
-    }
-
-    async fn disconnect(&self, _id: TunnelOrSessionId) -> Result<u64, ApiError> {
-        self.refusal()
-    }
-
-    async fn shutdown(&self, _disconnect: bool) -> Result<u64, ApiError> {
-        self.refusal()
-    }
-
-    async fn reload(&self) -> Result<ReloadReport, ApiError> {
-        self.refusal()
-    }
-
-    async fn cluster(&self, operation: ClusterOperation) -> Result<ClusterStatus, ApiError> {
-        match (operation, self.0.loaded.get(), self.0.members.get()) {
-            (ClusterOperation::Promote { force }, Some((config, table)), Some(members)) => {
-                PromotionCandidate { config, members, table }.promote(force).await
-            }
-            _ => self.refusal(),
-        }
-    }
-
-    async fn revoke(&self, _certificate: &str, _node: NodeId) -> Result<ClusterStatus, ApiError> {
-        self.refusal()
-    }
-
-    async fn inject(&self, _fault: InjectedFault) -> Result<(), ApiError> {
-        self.refusal()
     }
 }
 

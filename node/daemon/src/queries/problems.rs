@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::{ApiBackend, ApiError, ClusterOperation, Condition, ConditionCode, ErrorCode, NodeStatus};
+use holdfast_api::{ApiError, ClusterOperation, Condition, ConditionCode, ErrorCode, NodeStatus};
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
@@ -57,7 +57,7 @@ impl ProblemCache {
 }
 
 impl NodeBackend {
-    /// All current problems, the newest first. The loss of LACs is as of the last [`ApiBackend::lacs`].
+    /// All current problems, the newest first. The loss of LACs is as of the last [`NodeBackend::lacs`].
     pub async fn current_problems(&self) -> Result<Vec<Condition>, ApiError> {
         let (_, mut all) = status_warnings::node_conditions(&self.shared, &self.process);
         if self.shared.members.is_some() {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use holdfast_api::frontend::top_sessions::{Order, TopSessionsCollector};
 use holdfast_api::support::{RealmFilter, disconnect_reasons};
 use holdfast_api::{
-    ApiBackend, ApiError, Diagnosis, ErrorCode, HolderReport, Page, SessionInfo, TunnelOrSessionId, WhyReport,
+    ApiError, Diagnosis, ErrorCode, HolderReport, Page, SessionInfo, TunnelOrSessionId, WhyReport,
 };
 use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -99,7 +99,7 @@ impl RealmView {
         Ok(ended)
     }
 
-    /// As [`ApiBackend::why`], without what is derived from other lines, from LACs or from the nodes.
+    /// As [`NodeBackend::why`], without what is derived from other lines, from LACs or from the nodes.
     pub async fn why(&self, text: &str) -> Result<WhyReport, ApiError> {
         let query = why::parse_search_text(text)?.within(Some(self.realms.clone()));
         self.backend.update_counters().await;
@@ -122,7 +122,7 @@ impl RealmView {
         })
     }
 
-    /// As [`ApiBackend::holder`].
+    /// As [`NodeBackend::holder`].
     pub async fn holder(
         &self,
         address: (IpAddr, Option<String>),

@@ -40,7 +40,7 @@ pub struct CallNotificationStream {
 }
 
 impl MemberRpc {
-    /// All current problems, the newest first. `lacs` is the answer of `ApiBackend::lacs`.
+    /// All current problems, the newest first. `lacs` is the answer of `NodeBackend::lacs`.
     pub async fn problems(&self, lacs: &[LacInfo]) -> Result<Vec<Condition>, ApiError> {
         status_warnings::check_lac_loss(&self.backend.process, lacs);
         self.backend.current_problems().await
@@ -82,7 +82,7 @@ impl NodeBackend {
         Ok(info)
     }
 
-    /// As `ApiBackend::why`, for a text that names a subscriber exactly, and optionally one of the
+    /// As `NodeBackend::why`, for a text that names a subscriber exactly, and optionally one of the
     /// subscriber's lines.
     pub async fn why_exactly(&self, text: &str, line: Option<&str>) -> Result<WhyReport, ApiError> {
         let query = why::parse_search_text(text)?.exactly(line.map(names::bytes));
@@ -90,7 +90,7 @@ impl NodeBackend {
         why::build_report(&self.shared, &self.process, text, query).await
     }
 
-    /// As `ApiBackend::why`, but it stops counting at [`SEARCH_COUNTED`], so that a vague text is answered
+    /// As `NodeBackend::why`, but it stops counting at [`SEARCH_COUNTED`], so that a vague text is answered
     /// quickly too.
     pub async fn search(&self, text: &str) -> Result<WhyReport, ApiError> {
         let query = why::parse_search_text(text)?.stopping_at(SEARCH_COUNTED);

@@ -3,8 +3,8 @@
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use holdfast_api::{
-    ApiBackend, AppliedRates, ClusterOperation, ClusterReloadReport, ClusterStatus, Condition,
-    ConfigOperation, Finalized, ReloadOptions, ReloadReport, Request, RequestOptions, StatusReport,
+    AppliedRates, ClusterOperation, ClusterReloadReport, ClusterStatus, Condition, ConfigOperation,
+    Finalized, ReloadOptions, ReloadReport, Request, RequestOptions, StatusReport,
 };
 use holdfast_cluster::NodeId;
 use holdfast_daemon::cluster::member_rpc::MemberRequest;

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use holdfast_api::frontend::csv::CsvColumns;
 use holdfast_api::frontend::human;
 use holdfast_api::frontend::why_summary::LocalTimeFormatter;
-use holdfast_api::{ApiBackend, Measurement, QualityQueryTarget, SeriesReport, TimelineEvent};
+use holdfast_api::{Measurement, QualityQueryTarget, SeriesReport, TimelineEvent};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;

@@ -3,7 +3,7 @@
 use axum::Json;
 use holdfast_api::frontend::top_sessions::{Order, TopSessionsCollector};
 use holdfast_api::{
-    ApiBackend, EthernetInfo, LacInfo, Page, SessionInfo, SiteInfo, TunnelInfo, TunnelOrSessionId, WorstLine,
+    EthernetInfo, LacInfo, Page, SessionInfo, SiteInfo, TunnelInfo, TunnelOrSessionId, WorstLine,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

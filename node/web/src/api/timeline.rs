@@ -1,7 +1,7 @@
 //! The API route of the timeline.
 
 use axum::Json;
-use holdfast_api::{ApiBackend, TimelineQuery, TimelineReport};
+use holdfast_api::{TimelineQuery, TimelineReport};
 use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa_axum::routes;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use holdfast_api::frontend::human;
-use holdfast_api::{ApiBackend, LacInfo, QualityQueryTarget, WorstLine};
+use holdfast_api::{LacInfo, QualityQueryTarget, WorstLine};
 use holdfast_monitoring::history::outages::GoneLac;
 use holdfast_telemetry::names;
 use maud::{Markup, html};

@@ -8,8 +8,8 @@ use holdfast_api::frontend::why_summary::{
 };
 use holdfast_api::frontend::{customer_lines, human, session_details};
 use holdfast_api::{
-    ApiBackend, CustomerLine, ErrorCode, LineRole, Measurement, PastCall, QualityQueryTarget, SeriesReport,
-    SessionInfo, TunnelOrSessionId, WhyReport,
+    CustomerLine, ErrorCode, LineRole, Measurement, PastCall, QualityQueryTarget, SeriesReport, SessionInfo,
+    TunnelOrSessionId, WhyReport,
 };
 use holdfast_config::Role;
 use holdfast_telemetry::names::printable;

@@ -2,8 +2,8 @@
 
 use holdfast_api::frontend::{aggregates, finalization, human};
 use holdfast_api::{
-    ApiBackend, ClusterOperation, ClusterStatus, ConditionCode, LacInfo, NodeStatus, StateCount,
-    StatusReport, TimelineQuery,
+    ClusterOperation, ClusterStatus, ConditionCode, LacInfo, NodeStatus, StateCount, StatusReport,
+    TimelineQuery,
 };
 use maud::{Markup, html};
 

@@ -4,7 +4,7 @@
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_api::frontend::human;
 use holdfast_api::frontend::why_summary::{Explanation, LocalTimeFormatter};
-use holdfast_api::{ApiBackend, Subscriber, TunnelOrSessionId, WhyReport};
+use holdfast_api::{Subscriber, TunnelOrSessionId, WhyReport};
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
 use serde::Deserialize;

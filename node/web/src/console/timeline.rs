@@ -3,7 +3,7 @@
 use holdfast_api::frontend::human;
 use holdfast_api::frontend::timeline::{self, AROUND_S};
 use holdfast_api::frontend::why_summary::LocalTimeFormatter;
-use holdfast_api::{ApiBackend, EventKind, TimelineEvent, TimelineQuery};
+use holdfast_api::{EventKind, TimelineEvent, TimelineQuery};
 use holdfast_telemetry::dates;
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};

@@ -1,0 +1,83 @@
+//! Dispatches the requests of the control socket.
+
+use std::time::Duration;
+
+use holdfast_api::server::ITEMS_PER_PAGE;
+use holdfast_api::{
+    Answer, ApiBackend, ApiError, ErrorCode, OperatorAction, Reply, Request, TunnelOrSessionId,
+};
+use holdfast_telemetry::names;
+
+use super::NodeBackend;
+use crate::commands::shutdown;
+
+impl ApiBackend for NodeBackend {
+    async fn handle(&self, request: Request, after: Option<TunnelOrSessionId>) -> Result<Answer, ApiError> {
+        Ok(match request {
+            Request::Tunnels => Answer::page(self.tunnels(after, ITEMS_PER_PAGE).await?, Reply::Tunnel),
+            Request::Sessions { user } => {
+                Answer::page(self.sessions(user.as_deref(), after, ITEMS_PER_PAGE).await?, Reply::Session)
+            }
+            Request::Sites => Answer::list(self.sites().await?, Reply::Site),
+            Request::Pseudowires => Answer::list(self.pseudowires().await?, Reply::Pseudowire),
+            Request::Find { who } => Answer::list(self.find(&who).await?, Reply::Session),
+            Request::Lacs => Answer::list(self.lacs().await?, Reply::Lac),
+            Request::Problems => Answer::list(self.problems().await?, Reply::Problem),
+            Request::Dismiss { subject, code } => {
+                Answer::list(self.dismiss(&subject, code.as_deref()).await?, Reply::Problem)
+            }
+            Request::Trace { who, seconds, packets } => {
+                Answer::Trace(self.trace(&who, Duration::from_secs(seconds), !packets.is_empty()).await?)
+            }
+            Request::Status { counters } => Reply::Status(Box::new(self.status(counters).await?)).into(),
+            Request::Why { who, all } => Reply::Why(Box::new(self.why(&who, all).await?)).into(),
+            Request::Holder { address, at_unix_s } => {
+                Reply::Holder(Box::new(self.holder(address, at_unix_s).await?)).into()
+            }
+            Request::HolderInVrf { address, vrf, at_unix_s } => {
+                Reply::Holder(Box::new(self.holder_in_vrf(address, vrf, at_unix_s).await?)).into()
+            }
+            Request::Series { of, seconds } => {
+                Reply::Series(Box::new(self.series(of, seconds).await?)).into()
+            }
+            Request::Timeline(query) => Reply::Timeline(Box::new(self.timeline(query).await?)).into(),
+            Request::SupportFacts { node, personal_data } => {
+                Reply::SupportFacts(Box::new(self.support_facts(node, personal_data).await?)).into()
+            }
+            Request::Forget { user } => self.forget(&user).await?.into(),
+            Request::Disconnect { id } => Reply::Disconnected { sessions: self.disconnect(id).await? }.into(),
+            Request::Shutdown { disconnect } => {
+                Reply::ShuttingDown { sessions: self.shutdown(disconnect).await? }.into()
+            }
+            Request::Reload => Reply::Reloaded(self.reload().await?).into(),
+            Request::Configuration { operation } => self.configuration(operation).await?.into(),
+            Request::Cluster { operation } => Reply::Cluster(Box::new(self.cluster(operation).await?)).into(),
+            Request::Finalize => Reply::Finalized(self.finalize().await?).into(),
+            Request::Revoke { certificate, node } => {
+                Reply::Cluster(Box::new(self.revoke(&certificate, node).await?)).into()
+            }
+            Request::AuditForwarding => self.audit_forwarding().await?.into(),
+            Request::Inject { fault } => self.inject(fault).await.map(|()| Reply::Injected)?.into(),
+        })
+    }
+
+    async fn check_shutdown(&self) -> Result<(), ApiError> {
+        shutdown::announce_and_check(&self.shared).await
+    }
+
+    async fn disconnect_outcome(&self) -> Result<(), ApiError> {
+        let outcome = self.shared.table.published().accounting.at_shutdown.wait().await;
+        outcome.clone().map_err(|left| ApiError::new(ErrorCode::Unavailable, left))
+    }
+
+    fn record_action(&self, action: OperatorAction, failure: Option<&ApiError>) {
+        self.process.history.timeline().record_action(action, failure);
+    }
+
+    fn user_of(&self, id: TunnelOrSessionId) -> Option<String> {
+        let TunnelOrSessionId::Session(tunnel, session) = id else {
+            return None;
+        };
+        self.shared.directory.session(tunnel, session)?.row.user().map(names::text)
+    }
+}
