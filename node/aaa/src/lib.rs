@@ -2,7 +2,8 @@
 //!
 //! * `local_users` authenticates the users in the configuration file, and `radius` is the RADIUS codec and
 //!   client.
-//! * `default_pools_and_families`, `policy` and `filter_names` complete an accepted subscriber's profile.
+//! * `default_pools_and_families`, `policy` and `filter_names` complete an accepted subscriber's profile, and
+//!   `fixed_networks`, `vrf` and `bonding` check it.
 //! * `pool` allocates IPv4 addresses and `prefixes` IPv6 prefixes. `free_list` holds their free entries,
 //!   `hold_down` delays reuse, and `address_conflict` resolves conflicts.
 //! * `unverified` decides when a failed login gets a session, and when that session ends.
@@ -19,6 +20,7 @@ pub mod bonding;
 pub mod coa;
 pub mod default_pools_and_families;
 pub mod filter_names;
+pub mod fixed_networks;
 mod free_list;
 mod hold_down;
 pub mod local_users;

@@ -6,7 +6,7 @@ use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::vendor::{ERX, MICROSOFT, microsoft};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_config::radius_attributes::{Action, AddressingAttribute, RateOrFilterAttribute};
-use holdfast_config::values::reserved_networks::{self, InfrastructureAddresses};
+use holdfast_config::values::reserved_networks::InfrastructureAddresses;
 use holdfast_lns::rows::mppe;
 use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
@@ -186,8 +186,8 @@ fn granted(
         default_pools_and_families::apply_defaults(space, lac, &mut profile)
             .map_err(|error| error.to_string())?;
         let own = InfrastructureAddresses::in_space(space);
-        reserved_networks::route_netmask(space, &own, &mut profile);
-        reserved_networks::check(&profile, &own).map_err(|misfit| misfit.to_string())?;
+        crate::fixed_networks::route_netmask(space, &own, &mut profile);
+        crate::fixed_networks::check(&profile, &own).map_err(|misfit| misfit.to_string())?;
     }
     let pool = |name: &Option<String>| {
         name.as_ref().map_or("default pool".to_owned(), |name| format!("pool {name}"))

@@ -20,7 +20,7 @@ use holdfast_cluster::limits::{OUTBOX_MAX, SESSIONS_MAX};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{Generation, Table};
 use holdfast_config::Config;
-use holdfast_config::values::reserved_networks::NON_POOL_NETWORKS_MAX;
+use holdfast_aaa::fixed_networks::NON_POOL_NETWORKS_MAX;
 use holdfast_dataplane::vrf::PerVrf;
 use holdfast_lns::Now;
 use holdfast_lns::admission::redial_throttle::LoginThrottle;

@@ -7,9 +7,8 @@
 use holdfast_aaa::local_users;
 use holdfast_cluster::records::Why;
 use holdfast_config::AddressSpace;
-use holdfast_config::values::reserved_networks::{
-    self, AssignmentError, InfrastructureAddresses, NON_POOL_NETWORKS_MAX,
-};
+use holdfast_config::values::reserved_networks::InfrastructureAddresses;
+use holdfast_aaa::fixed_networks::{self, AssignmentError, NON_POOL_NETWORKS_MAX};
 use holdfast_lns::session::LoginDenial;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_protocol::SessionIds;
@@ -55,7 +54,7 @@ fn check_networks(
     ids: SessionIds,
     profile: &mut SubscriberProfile,
 ) -> Result<(), AssignmentError> {
-    if reserved_networks::fixed(profile).next().is_none() {
+    if fixed_networks::fixed(profile).next().is_none() {
         return Ok(());
     }
     let mut own = InfrastructureAddresses::in_space(space);
@@ -71,8 +70,8 @@ fn check_networks(
             own = own.and(local.ip(), "the local address of the tunnel");
         }
     }
-    reserved_networks::route_netmask(space, &own, profile);
-    reserved_networks::check(profile, &own)?;
+    fixed_networks::route_netmask(space, &own, profile);
+    fixed_networks::check(profile, &own)?;
     if shared.directory.outside() >= NON_POOL_NETWORKS_MAX && has_outside_network(space, profile) {
         return Err(AssignmentError::Outside);
     }
@@ -81,5 +80,5 @@ fn check_networks(
 
 fn has_outside_network(space: AddressSpace<'_>, profile: &SubscriberProfile) -> bool {
     let wholes = space.whole_networks();
-    reserved_networks::fixed(profile).any(|net| !wholes.iter().any(|whole| whole.contains(&net)))
+    fixed_networks::fixed(profile).any(|net| !wholes.iter().any(|whole| whole.contains(&net)))
 }
