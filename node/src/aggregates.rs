@@ -15,9 +15,9 @@ use holdfast_protocol::SessionIds;
 pub(crate) use self::control_thread::ControlThread;
 pub(crate) use self::control_thread::start;
 use holdfast_config::Config;
-use holdfast_runtime::table::RuntimeHandles;
-use holdfast_runtime::table::indexes::aggregate_membership::is_policed;
-use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::RuntimeHandles;
+use holdfast_table::indexes::aggregate_membership::is_policed;
+use holdfast_table::indexes::directory::TunnelSessionIndex;
 
 /// How often to check whether the configuration has been reloaded.
 const RELOAD_POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -16,7 +16,7 @@ use holdfast_io::tasks::Task;
 use holdfast_members::Members;
 use holdfast_members::peers::Frame;
 use holdfast_members::topics::{Topic, TopicListener};
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use parking_lot::Mutex;
 

@@ -11,7 +11,7 @@ use holdfast_aaa::radius::client::{AuthOrAccounting, EndpointSettings, RadiusReq
 use holdfast_aaa::radius::request::RequestContent;
 use holdfast_aaa::radius::{Builder, Code, verify_request};
 use holdfast_config::{Requirement, Secret, Transport};
-use holdfast_runtime::radius_sockets::{RadiusHandle, RadiusOutcome};
+use holdfast_radius_client::{RadiusHandle, RadiusOutcome};
 use nix::sched::{CloneFlags, unshare};
 
 const SERVER: &str = "198.51.100.1";

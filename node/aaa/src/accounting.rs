@@ -9,7 +9,7 @@
 //! The leader sends **Accounting-On** if the table has never queued a record: the cluster is new, so any
 //! session that a server still lists for this NAS has ended. A restart, failover or upgrade sends none,
 //! because sessions survive them. **Accounting-Off** is sent when the whole cluster ends its sessions
-//! deliberately and no record is pending (`holdfast_runtime::accounting::shutdown`).
+//! deliberately and no record is pending (`holdfast_accounting::shutdown`).
 
 pub mod failed_login;
 pub mod interim_schedule;

@@ -5,7 +5,7 @@
 //!                                            ^               |  ^            |
 //!                                            | verdicts      |  +--requests--+
 //!                                            |               v proposals (bounded)
-//!                                         the session table's thread ([`holdfast_runtime::table`])
+//!                                         the session table's thread ([`holdfast_table`])
 //! ```
 //!
 //! An actor owns its engine, delivers its inputs and carries out its outputs. It decides nothing, and no user

@@ -22,6 +22,7 @@ pub(super) use self::status::{pools, radius_status, update_limit_usage};
 use crate::watchers::reachability::RoutingStatus;
 use crate::watchers::readiness::{ReadinessSources, ServiceProblem};
 use holdfast_aaa::Filters;
+use holdfast_accounting::CounterCheckpoint;
 use holdfast_api::{
     ApiError, ClusterOperation, ClusterStatus, Condition, ConfigOperation, ErrorCode, EthernetInfo,
     HolderReport, InjectedFault, LacInfo, Page, QualityQueryTarget, ReloadReport, Reply, SeriesReport,
@@ -30,12 +31,11 @@ use holdfast_api::{
 };
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{ThreadProgressRegistry, clock};
+use holdfast_keeper::KeeperDescriptorSync;
 use holdfast_monitoring::disk_space::DiskSpace;
 use holdfast_monitoring::history::CallHistory;
 use holdfast_monitoring::quality::LineQualityHandle;
-use holdfast_runtime::accounting::CounterCheckpoint;
-use holdfast_runtime::keeper::KeeperDescriptorSync;
-use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
+use holdfast_table::messages::{SessionCommand, ShardInput, TunnelCommand};
 use holdfast_telemetry::logging::LogLevelHandle;
 use holdfast_telemetry::names;
 use holdfast_telemetry::redaction::PersonalData;

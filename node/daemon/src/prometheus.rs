@@ -319,7 +319,7 @@ impl LacLoad {
     fn from_table(
         table: &Table,
         names: impl Iterator<Item = String>,
-        common: &holdfast_runtime::table::RuntimeHandles,
+        common: &holdfast_table::RuntimeHandles,
     ) -> BTreeMap<String, Self> {
         let mut all: BTreeMap<String, Self> = names.map(|name| (name, Self::default())).collect();
         for (id, tunnel) in table.tunnels().filter(|(id, _)| common.table.published().owns(*id)) {

@@ -1,7 +1,7 @@
 //! The TUN interface, with one queue per shard, the gateway address, and the routes of the address pools.
 //!
 //! The interface is not persistent. When the process dies, the kernel removes it with its addresses and routes, unless
-//! the keeper (`holdfast_runtime::keeper`) holds one of its queues. It is configured with ioctl(2), which
+//! the keeper (`holdfast_keeper`) holds one of its queues. It is configured with ioctl(2), which
 //! returns at once; only additional addresses need netlink.
 //!
 //! The interface also carries the anycast addresses, so these vanish with a dead process too.

@@ -5,7 +5,7 @@
 //! ([`holdfast_dataplane::xdp`]). A packet that arrives later therefore sees the change on either path. The
 //! XDP program forwards only until a deadline, its lease. A thread keeps renewing the lease, so it expires
 //! some time after this process hangs or exits. Until then, the keeper, a separate process that outlives the
-//! daemon, holds the [`XdpAttachment`]s so that the program stays attached (`holdfast_runtime::keeper`).
+//! daemon, holds the [`XdpAttachment`]s so that the program stays attached (`holdfast_keeper`).
 //!
 //! ```text
 //!   table updates --> planner --> BPF maps of sessions <-- maintenance: lease, counters

@@ -25,7 +25,7 @@ use holdfast_io::clock;
 use holdfast_lns::line_silence::{LineChange, Observation};
 use holdfast_members::topics::Topic;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
-use holdfast_runtime::messages::{SessionCommand, TunnelCommand};
+use holdfast_table::messages::{SessionCommand, TunnelCommand};
 use tokio::time::sleep;
 
 use self::bond_delays::BondDelays;

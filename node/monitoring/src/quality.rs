@@ -47,7 +47,7 @@ pub use self::query::{BinWindow, QueryResult, SeriesKeyRange};
 pub use self::series::{TimeSeries, of_line};
 use holdfast_members::peers::Frame;
 use holdfast_members::topics::{Topic, TopicHandler};
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 
 use self::store::MeasurementStore;

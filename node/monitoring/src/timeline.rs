@@ -34,7 +34,7 @@ use holdfast_api::{ApiError, ErrorCode, OperatorAction, TimelineEvent, TimelineQ
 use holdfast_config::Config;
 use holdfast_io::clock;
 use holdfast_io::tasks::Task;
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 use parking_lot::{Mutex, MutexGuard};

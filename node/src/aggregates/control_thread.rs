@@ -15,7 +15,7 @@ use holdfast_io::tasks::Task;
 use holdfast_members::latest_by_member::Retention;
 use holdfast_members::reports::Report;
 use holdfast_members::topics::Topic;
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use serde::{Deserialize, Serialize};
 
 use super::level_controller::{FairShareController, MeasuredLoad, PeerLoad};

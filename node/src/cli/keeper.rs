@@ -1,10 +1,10 @@
 //! `holdfast keeper`: runs or controls the process that keeps the fast path forwarding while the daemon
-//! restarts; see [`holdfast_runtime::keeper`].
+//! restarts; see [`holdfast_keeper`].
 
 use std::io;
 
 use clap::Args;
-use holdfast_runtime::keeper::process;
+use holdfast_keeper::process;
 
 use super::{CliError, output};
 

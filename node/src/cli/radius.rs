@@ -27,7 +27,7 @@ use holdfast_ppp::auth::ms_chap;
 use holdfast_ppp::{AuthRequest, Credential, Secret};
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::iana::UDP_PORT;
-use holdfast_runtime::radius_sockets::{RadiusHandle, RadiusOutcome};
+use holdfast_radius_client::{RadiusHandle, RadiusOutcome};
 use holdfast_telemetry::dates::{self, WallTime};
 use holdfast_telemetry::names;
 use md5::{Digest, Md5};

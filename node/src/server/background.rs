@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_accounting::{DirectAccountingClient, DirectOrRelayedClient};
 use holdfast_api as api;
 use holdfast_daemon::cluster::member_rpc::MemberRpc;
 use holdfast_daemon::watchers::frozen_member_poll;
@@ -11,7 +12,6 @@ use holdfast_daemon::watchers::spawn_watchers;
 use holdfast_daemon::{NodeBackend, NodeHealth, StopReason, systemd_status};
 use holdfast_io::tasks::{Phase, Task};
 use holdfast_monitoring::background::spawn_recorders;
-use holdfast_runtime::accounting::{self, DirectAccountingClient, DirectOrRelayedClient};
 use holdfast_telemetry::metrics::Metrics;
 use holdfast_telemetry::throttled;
 use tokio::sync::mpsc;
@@ -33,7 +33,7 @@ pub(super) fn spawn(node: &mut RunningNode, backend: &Arc<NodeBackend>, stop: mp
 
     let servers = DirectAccountingClient::new(shared.config.clone(), shared.radius.clone());
     let client = DirectOrRelayedClient::new(shared.common.clone(), servers);
-    accounting::spawn_tasks(tasks, &shared.common, &process.checkpoint, Arc::new(client));
+    holdfast_accounting::spawn_tasks(tasks, &shared.common, &process.checkpoint, Arc::new(client));
 
     let sources = process.sources(shared);
     spawn_watchers(tasks, shared, &sources, &process.space, process.has_tun);

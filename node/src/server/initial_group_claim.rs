@@ -7,8 +7,8 @@ use std::time::Duration;
 use holdfast_cluster::{ApplyResult, NodeId};
 use holdfast_config::Config;
 use holdfast_members::Members;
-use holdfast_runtime::table::handle::{TAKE_TIMEOUT, is_taken, raise_command, take_command};
-use holdfast_runtime::table::{ProposalReplyTarget, TableHandle};
+use holdfast_table::handle::{TAKE_TIMEOUT, is_taken, raise_command, take_command};
+use holdfast_table::{ProposalReplyTarget, TableHandle};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, sleep, timeout};
 

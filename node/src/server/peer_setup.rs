@@ -10,9 +10,9 @@ use holdfast_io::InboundMessage;
 use holdfast_members::config_consistency::{ConfigConsistencyChecker, ConfigDigests};
 use holdfast_members::peers::{self, PeerTransport, PeersConfig, StoredMembership};
 use holdfast_members::{Members, SharedPeerState, witnesses};
-use holdfast_runtime::table::TableHandle;
-use holdfast_runtime::table::thread::failure_detector::FailureDetector;
-use holdfast_runtime::table::thread::incoming::PeerDispatcher;
+use holdfast_table::TableHandle;
+use holdfast_table::thread::failure_detector::FailureDetector;
+use holdfast_table::thread::incoming::PeerDispatcher;
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_aaa::Filters;
 use holdfast_aaa::radius::client::Settings;
+use holdfast_accounting::{CounterCheckpoint, interim_interval_s};
 use holdfast_api::BindError;
 use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_cluster::log::{DiskLog, LogError};
@@ -31,29 +32,26 @@ use holdfast_io::{
     Dataplane, InboundMessage, InterNodeTransport, SocketError, SocketGroup, ThreadProgressRegistry, Tun,
     TunError, clock, inbound, ipsec,
 };
+use holdfast_keeper::{DaemonDescriptors, InheritedResources, KeeperDescriptorSync, StartupKeeperConnection};
 use holdfast_members::peers;
 use holdfast_members::{Members, PeerRaftTransport};
 use holdfast_monitoring::history::{self, CallHistory};
 use holdfast_monitoring::http::HttpError;
 use holdfast_monitoring::quality::LineQualityHandle;
 use holdfast_monitoring::timeline::{StopCause, StopRecorder, Timeline};
-use holdfast_runtime::accounting::{CounterCheckpoint, interim_interval_s};
-use holdfast_runtime::keeper::{
-    DaemonDescriptors, InheritedResources, KeeperDescriptorSync, StartupKeeperConnection,
-};
-use holdfast_runtime::messages::ShardSender;
-use holdfast_runtime::radius_sockets::RadiusHandle;
-use holdfast_runtime::table::RuntimeHandles;
-use holdfast_runtime::table::engine::TableEngine;
-use holdfast_runtime::table::forwarding::inter_node::TransportToGroupOwner;
-use holdfast_runtime::table::forwarding::packet_path::ThreadedDataplane;
-use holdfast_runtime::table::forwarding::path_mtu_lookup::PathMtuLookup;
-use holdfast_runtime::table::forwarding::route_sync::{PoolNetworks, RouteSync};
-use holdfast_runtime::table::handle::{self, TableHandle};
-use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
-use holdfast_runtime::table::thread::TableThread;
-use holdfast_runtime::table::thread::failure_detector::stored_membership;
-use holdfast_runtime::vrf_thread::VrfThread;
+use holdfast_radius_client::RadiusHandle;
+use holdfast_table::RuntimeHandles;
+use holdfast_table::engine::TableEngine;
+use holdfast_table::forwarding::inter_node::TransportToGroupOwner;
+use holdfast_table::forwarding::packet_path::ThreadedDataplane;
+use holdfast_table::forwarding::path_mtu_lookup::PathMtuLookup;
+use holdfast_table::forwarding::route_sync::{PoolNetworks, RouteSync};
+use holdfast_table::handle::{self, TableHandle};
+use holdfast_table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::messages::ShardSender;
+use holdfast_table::thread::TableThread;
+use holdfast_table::thread::failure_detector::stored_membership;
+use holdfast_table::vrf_thread::VrfThread;
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
 

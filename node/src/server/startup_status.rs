@@ -16,7 +16,7 @@ use holdfast_daemon::recovery::promotion::{self, PromotionCandidate};
 use holdfast_io::process::service_manager;
 use holdfast_members::Members;
 use holdfast_monitoring::timeline::Timeline;
-use holdfast_runtime::table::TableHandle;
+use holdfast_table::TableHandle;
 use holdfast_telemetry::metrics::Metrics;
 use tokio::time::sleep;
 

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use holdfast_accounting::shutdown;
 use holdfast_daemon::StopReason;
 use holdfast_daemon::cluster::{add_and_remove, handover};
 use holdfast_daemon::recovery::obsolete_data_dir;
@@ -13,8 +14,7 @@ use holdfast_lns::terminate_cause;
 use holdfast_monitoring::timeline::StopCause;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
-use holdfast_runtime::accounting::shutdown;
-use holdfast_runtime::messages::TunnelCommand;
+use holdfast_table::messages::TunnelCommand;
 use tokio::time::Instant;
 
 use super::start::RunningNode;

@@ -16,7 +16,7 @@ use holdfast_cluster::NodeId;
 use holdfast_config::{AccountConfig, Config, Secret};
 use holdfast_io::tasks::Task;
 use holdfast_members::topics::{Topic, TopicHandler};
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::throttled;
 use parking_lot::Mutex;
 use ring::hmac;

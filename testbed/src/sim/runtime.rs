@@ -37,15 +37,15 @@ use holdfast_lns::entropy::SeededRng;
 use holdfast_members::peers::TcpForwardedPacket;
 use holdfast_members::{ClusterView, relay_codec};
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::messages::ShardSender;
-use holdfast_runtime::radius_sockets::OutcomeCallback;
-use holdfast_runtime::table::ProposalReplyTarget;
-use holdfast_runtime::table::engine::TableEngine;
-use holdfast_runtime::table::forwarding::route_sync::RouteSync;
-use holdfast_runtime::table::handle::{
+use holdfast_radius_client::OutcomeCallback;
+use holdfast_table::ProposalReplyTarget;
+use holdfast_table::engine::TableEngine;
+use holdfast_table::forwarding::route_sync::RouteSync;
+use holdfast_table::handle::{
     self, TAKE_TIMEOUT, TableReceiver, TableRequest, is_taken, raise_command, take_command,
 };
-use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::messages::ShardSender;
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::oneshot;
 

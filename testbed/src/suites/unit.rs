@@ -17,7 +17,17 @@ use super::parallel::parallel_map;
 use super::{FailedTest, SuiteOutcome, TestRunContext};
 
 /// The crates whose tests use real time. A low priority would make them miss their deadlines.
-const REAL_TIME: [&str; 6] = ["node", "node/api", "node/control", "node/io", "node/members", "node/runtime"];
+const REAL_TIME: [&str; 9] = [
+    "node",
+    "node/api",
+    "node/control",
+    "node/io",
+    "node/members",
+    "node/accounting",
+    "node/keeper",
+    "node/radius-client",
+    "node/table",
+];
 /// Test programs that use real time wait most of the time, so they get more threads than there are cores.
 const WAITING_THREADS: usize = 4;
 /// A test program that takes this long is listed in the output.

@@ -5,8 +5,8 @@ use holdfast_cluster::commands::{ChangeTunnel, Command};
 use holdfast_cluster::migrate::v17::ExtensionEntry;
 use holdfast_cluster::migrate::v17::extension_change::Action;
 use holdfast_cluster::records::AuditDue;
-use holdfast_runtime::messages::SessionCommand;
-use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_table::ProposalReplyTarget;
+use holdfast_table::messages::SessionCommand;
 use holdfast_telemetry::metrics::Counter;
 
 use crate::commit_before_reply::online;

@@ -32,7 +32,7 @@ use holdfast_lns::tunnel::Tunnel;
 use holdfast_protocol::header::{self, ControlHeader, Packet};
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{Connection, SessionId, SessionIds, Settings, TunnelId};
-use holdfast_runtime::table::handle::TableRequest;
+use holdfast_table::handle::TableRequest;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use holdfast_testbed::sim::runtime::Runtime;
 
@@ -342,7 +342,7 @@ impl World {
     /// tunnel over.
     pub(crate) fn reclaim_by_other_actor(&mut self, tunnel: TunnelId) {
         let generation = self.lns.shared.new_generation(tunnel).expect("the node owns all groups");
-        let (tunnel_id, reply) = (tunnel.get().into(), holdfast_runtime::table::ProposalReplyTarget::Nobody);
+        let (tunnel_id, reply) = (tunnel.get().into(), holdfast_table::ProposalReplyTarget::Nobody);
         self.lns.table.propose(reply, Reclaim { tunnel_id, generation: generation.get() }.into());
         self.tick_table();
         assert_eq!(self.table().tunnel(tunnel).expect("in the table").row().generation, generation.get());
@@ -352,9 +352,7 @@ impl World {
     pub(crate) fn finalize_stops(&mut self) {
         let last = |sequence| FinalTraffic { sequence, traffic: Some(Default::default()) };
         let records = self.table().outbox().map(|record| last(record.sequence)).collect();
-        self.lns
-            .table
-            .propose(holdfast_runtime::table::ProposalReplyTarget::Nobody, Finalize { records }.into());
+        self.lns.table.propose(holdfast_table::ProposalReplyTarget::Nobody, Finalize { records }.into());
         self.tick_table();
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_lab::vendor_profiles::VendorProfile;
-use holdfast_runtime::table::mass_redial::Backlog;
+use holdfast_table::mass_redial::Backlog;
 use holdfast_testbed::sim::*;
 
 use super::script::{ms, plain};

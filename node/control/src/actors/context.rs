@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_io::clock;
-use holdfast_runtime::radius_sockets::RadiusHandle;
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_radius_client::RadiusHandle;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::dates::{self, TimeZoneFn};
 
 use crate::engine::{Clock, ControlPlaneState};

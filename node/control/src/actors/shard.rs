@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use holdfast_io::{InboundMessage, ProgressReporter, clock};
-use holdfast_runtime::messages::{ShardInput, ShardSender};
+use holdfast_table::messages::{ShardInput, ShardSender};
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot};
 
 use super::context::NodeHandles;

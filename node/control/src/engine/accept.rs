@@ -25,8 +25,8 @@ use holdfast_lns::rows::ipsec::store_mode;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::{Tie, TunnelId, resolve_tie};
-use holdfast_runtime::messages::{ShardInput, TunnelCommand};
-use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_table::ProposalReplyTarget;
+use holdfast_table::messages::{ShardInput, TunnelCommand};
 use holdfast_telemetry::metrics::{Counter, Limit};
 
 use super::{ControlPlaneState, ShardContext, ipsec_admission, l2tpv3_settings, owner_relay, trace_events};

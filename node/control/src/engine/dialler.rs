@@ -21,7 +21,7 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::v3::Transport;
 use holdfast_protocol::{CloseReason, NOT_IN_TIME, Settings, TunnelId};
-use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_table::ProposalReplyTarget;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_protocol::Group;
-use holdfast_runtime::table::forwarding::ipsec_transport_node::HOLDER_GROUP;
+use holdfast_table::forwarding::ipsec_transport_node::HOLDER_GROUP;
 
 use super::ControlPlaneState;
 

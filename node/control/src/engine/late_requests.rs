@@ -14,7 +14,7 @@ use holdfast_ppp::Ncp;
 use holdfast_ppp::frame::Frame;
 use holdfast_ppp::iana::protocol;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::indexes::directory::TunnelSessionIndex;
 
 /// The codes from Configure-Request to Configure-Reject.
 const CONFIGURE_CODES: std::ops::RangeInclusive<u8> = 1..=4;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_aaa::radius::client::RadiusRequest;
 use holdfast_io::PppFrameAddressing;
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::radius_sockets::OutcomeCallback;
+use holdfast_radius_client::OutcomeCallback;
 
 use super::{SessionInput, TunnelInput};
 

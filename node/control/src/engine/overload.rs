@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use holdfast_lns::tunnel::CallAdmission;
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_runtime::table::mass_redial::{Backlog, REPORT_INTERVAL};
+use holdfast_table::mass_redial::{Backlog, REPORT_INTERVAL};
 use holdfast_telemetry::metrics::Counter;
 
 use self::call_scheduler::{CALLS_WAITING_MAX, CallScheduler};

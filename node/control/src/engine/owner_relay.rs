@@ -18,7 +18,7 @@ use holdfast_members::peers::{Frame, RelayedControlMessage};
 use holdfast_members::{ClusterView, relay_codec};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
-use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::indexes::directory::TunnelSessionIndex;
 use holdfast_telemetry::metrics::{Counter, Limit};
 
 use super::ShardContext;

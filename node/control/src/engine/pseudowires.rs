@@ -20,8 +20,8 @@ use holdfast_dataplane::header;
 use holdfast_lns::dialling::site_redial_backoff::RedialBackoff;
 use holdfast_lns::rows::ethernet::{self, STATIC_PREFIX};
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::messages::TunnelCommand;
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::messages::TunnelCommand;
 
 use super::dialler::{self, TargetLns};
 use super::sites::{is_responsible_for, runs_on_shard};

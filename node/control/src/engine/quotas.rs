@@ -10,7 +10,7 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::quota::{self, Usage};
 use holdfast_members::traffic::TrafficTotals;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::messages::SessionCommand;
+use holdfast_table::messages::SessionCommand;
 
 use super::ControlPlaneState;
 

@@ -13,7 +13,7 @@ use holdfast_lns::ride_through::peer_habits::PeerHabits;
 use holdfast_lns::ride_through::responder::{DiscardedRange, NoAckReason, OutageAckResponder};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Acknowledger, TunnelId};
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::metrics::{Counter, Limit};
 
 use super::{ControlPlaneState, Output, ShardContext, TimerKey, l2tpv3_settings, trace_events};

@@ -32,8 +32,8 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_ppp::Cause;
 use holdfast_protocol::message::Proxy;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
-use holdfast_runtime::messages::SessionCommand;
-use holdfast_runtime::table::online_log;
+use holdfast_table::messages::SessionCommand;
+use holdfast_table::online_log;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 

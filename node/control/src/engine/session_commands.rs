@@ -8,7 +8,7 @@ use holdfast_lns::rows::quota;
 use holdfast_members::peers::Frame;
 use holdfast_members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_runtime::messages::SessionCommand;
+use holdfast_table::messages::SessionCommand;
 
 use super::ControlPlaneState;
 

@@ -15,8 +15,8 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_members::relay_codec;
 use holdfast_planted_bugs::{Bug, first_value, is_planted};
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
-use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot};
-use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_table::ProposalReplyTarget;
+use holdfast_table::messages::{SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot};
 use holdfast_telemetry::metrics::Counter;
 
 use super::context::StuckSetupCheck;

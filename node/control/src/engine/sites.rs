@@ -21,7 +21,7 @@ use holdfast_lns::dialling::site_redial_backoff::RedialBackoff;
 use holdfast_lns::tunnel::Tunnel;
 use holdfast_lns::{Now, fnv1a};
 use holdfast_protocol::{Group, TunnelId};
-use holdfast_runtime::messages::TunnelCommand;
+use holdfast_table::messages::TunnelCommand;
 use holdfast_telemetry::metrics::Counter;
 
 use super::dialler::{self, TargetLns};

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
+use holdfast_aaa::fixed_networks::NON_POOL_NETWORKS_MAX;
 use holdfast_aaa::unverified::RadiusAvailability;
 use holdfast_aaa::{
     AttributeCounts, Filters, LocalUsers, Policies, Pools, PrefixAllocator, UnknownPolicyCounts,
@@ -20,7 +21,6 @@ use holdfast_cluster::limits::{OUTBOX_MAX, SESSIONS_MAX};
 use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{Generation, Table};
 use holdfast_config::Config;
-use holdfast_aaa::fixed_networks::NON_POOL_NETWORKS_MAX;
 use holdfast_dataplane::vrf::PerVrf;
 use holdfast_lns::Now;
 use holdfast_lns::admission::redial_throttle::LoginThrottle;
@@ -33,13 +33,13 @@ use holdfast_members::pending_handovers::GroupHandovers;
 use holdfast_members::traffic::CounterStore;
 use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::messages::{SessionCommand, ShardInput, ShardSender, TunnelCommand};
-use holdfast_runtime::table::TableHandle;
-use holdfast_runtime::table::forwarding::filter_sets::FilterCombinations;
-use holdfast_runtime::table::forwarding::packet_path::DataplaneControl;
-use holdfast_runtime::table::forwarding::route_sync::RouteSync;
-use holdfast_runtime::table::forwarding::{AddressPools, ForwardingUpdater};
-use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::TableHandle;
+use holdfast_table::forwarding::filter_sets::FilterCombinations;
+use holdfast_table::forwarding::packet_path::DataplaneControl;
+use holdfast_table::forwarding::route_sync::RouteSync;
+use holdfast_table::forwarding::{AddressPools, ForwardingUpdater};
+use holdfast_table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::messages::{SessionCommand, ShardInput, ShardSender, TunnelCommand};
 use holdfast_telemetry::dates::{self, TimeZoneFn, WallTime};
 use holdfast_telemetry::metrics::{Limit, Metrics};
 

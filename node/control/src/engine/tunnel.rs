@@ -31,10 +31,10 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::messages::{
+use holdfast_table::ProposalReplyTarget;
+use holdfast_table::messages::{
     OutboundCallResult, SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot, session_row,
 };
-use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::{Counter, Limit};
 
 use super::lcp_terminate::{self, TunnelTeardown};

@@ -9,7 +9,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::TableUpdate;
 use holdfast_dataplane::rate::RateLimits;
 use holdfast_io::handle::audit;
-use holdfast_runtime::table::forwarding::implied_table;
+use holdfast_table::forwarding::implied_table;
 
 use crate::queries::why::blocking;
 

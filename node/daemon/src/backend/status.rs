@@ -9,7 +9,7 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::indexes::directory::TunnelSessionIndex;
 use holdfast_telemetry::metrics::Limit;
 
 use super::{NodeBackend, tunnel_state};

@@ -13,7 +13,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_members::Members;
 use holdfast_members::leader_messages::LeaderCommandOutcome;
 use holdfast_members::placement::{check_removal, pass_leadership};
-use holdfast_runtime::table::TableHandle;
+use holdfast_table::TableHandle;
 use tokio::time::{Instant, sleep};
 
 use super::drain_and_rebalance::move_groups;

@@ -16,7 +16,7 @@ use holdfast_members::Members;
 use holdfast_members::peers::revocation::Revocation;
 use holdfast_members::placement::plan_moves;
 use holdfast_protocol::Group;
-use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_table::ProposalReplyTarget;
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, sleep, timeout};
 

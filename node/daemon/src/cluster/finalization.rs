@@ -23,7 +23,7 @@ use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
-use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_table::ProposalReplyTarget;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};

@@ -14,8 +14,8 @@ use holdfast_cluster::{Initiator, NodeId};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_protocol::{Group, TunnelId};
-use holdfast_runtime::table::RuntimeHandles;
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::RuntimeHandles;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::names;
 
 use crate::ProcessState;

@@ -24,7 +24,7 @@ use holdfast_members::Members;
 use holdfast_members::peers::Frame;
 use holdfast_members::pending_handovers::{HandoverMessage, HandoverRequest};
 use holdfast_protocol::Group;
-use holdfast_runtime::table::ProposalReplyTarget;
+use holdfast_table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_members::{Members, trunk_reports};
-use holdfast_runtime::table::indexes::pseudowires::PseudowireState;
-use holdfast_runtime::table::thread::trunk_moves;
+use holdfast_table::indexes::pseudowires::PseudowireState;
+use holdfast_table::thread::trunk_moves;
 use holdfast_telemetry::metrics::Counter;
 use tokio::time::sleep;
 

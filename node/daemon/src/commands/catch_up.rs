@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use holdfast_cluster::Replica;
-use holdfast_runtime::table::TableHandle;
+use holdfast_table::TableHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The interval between two checks doubles within these bounds. A healthy node needs two round trips.

@@ -15,7 +15,7 @@ use holdfast_members::peers::Frame;
 use holdfast_members::relay_codec;
 use holdfast_members::remote_session_commands::RemoteSessionCommand;
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
+use holdfast_table::messages::{SessionCommand, ShardInput, TunnelCommand};
 use tokio::time::{Instant, sleep};
 
 /// How long a disconnect may take, including a failover.

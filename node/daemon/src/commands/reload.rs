@@ -19,7 +19,7 @@ use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::admission_limits;
 use holdfast_members::Members;
-use holdfast_runtime::table::forwarding::route_sync::PoolNetworks;
+use holdfast_table::forwarding::route_sync::PoolNetworks;
 use holdfast_telemetry::metrics::Counter;
 
 pub use self::all_members::reload_members;

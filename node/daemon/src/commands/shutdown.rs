@@ -6,7 +6,7 @@ use holdfast_api::frontend::human;
 use holdfast_api::{ApiError, ErrorCode};
 use holdfast_io::clock;
 use holdfast_lns::ride_through::decision::RideThroughMode;
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 
 /// The reply to a request to stop a node that has begun to stop.
 pub const ALREADY_STOPPING: &str = "the node is already stopping";

@@ -3,7 +3,7 @@
 use holdfast_aaa::Filters;
 use holdfast_dataplane::DropReason;
 use holdfast_io::xdp::{OUTCOMES, XdpPacketCounters};
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::metrics::CounterRow;
 
 const UPLINK: &str = "Upstream IP packets (from subscribers) forwarded.";

@@ -8,7 +8,7 @@ use holdfast_dataplane::bond::BondMode;
 use holdfast_lns::bonding::BondObstacle;
 use holdfast_lns::rows::multi_line::METRIC_MAX;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::table::indexes::customer_lines::Rank;
+use holdfast_table::indexes::customer_lines::Rank;
 use holdfast_telemetry::names;
 
 /// What a line does for the common networks.

@@ -213,7 +213,7 @@ mod tests {
     use holdfast_cluster::records::Why;
     use holdfast_lns::reason;
     use holdfast_members::diagnostic_queries::DroppedPacketCount;
-    use holdfast_runtime::radius_sockets::RadiusFailure;
+    use holdfast_radius_client::RadiusFailure;
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use holdfast_api::FastPathStatus;
 use holdfast_io::Dataplane;
 use holdfast_io::xdp::{OUTCOMES, XdpPacketCounters};
-use holdfast_runtime::keeper::{ForwardingAfterExit, KeeperDescriptorSync};
+use holdfast_keeper::{ForwardingAfterExit, KeeperDescriptorSync};
 
 /// The outcomes that are not reasons for using the slow path: the packet was forwarded, was not addressed to
 /// us, or was dropped.

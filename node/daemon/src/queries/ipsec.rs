@@ -5,8 +5,8 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::ipsec::{Mode, Protection};
 use holdfast_io::ipsec::{IpsecSnapshot, has_ike_daemon};
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::table::forwarding::ipsec_transport_node::HOLDER_GROUP;
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::forwarding::ipsec_transport_node::HOLDER_GROUP;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
 
 /// Returns this node's IPsec status, or `None` if neither the configuration nor a tunnel uses IPsec.
 pub(crate) fn status(shared: &NodeHandles) -> Option<IpsecStatus> {

@@ -22,7 +22,7 @@ use holdfast_members::diagnostic_queries::{
 };
 use holdfast_members::peers::Frame;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
-use holdfast_runtime::messages::{SessionCommand, TunnelCommand};
+use holdfast_table::messages::{SessionCommand, TunnelCommand};
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};

@@ -1,5 +1,6 @@
 //! Reports the Ethernet pseudowires. Any node can answer, from the session table and the members' reports.
 
+use holdfast_accounting::CounterCheckpoint;
 use holdfast_api::EthernetInfo;
 use holdfast_api::support::disconnect_reasons;
 use holdfast_cluster::NodeId;
@@ -8,9 +9,8 @@ use holdfast_config::{Config, PseudowireConfig, Signalling};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::pseudowires::{blocking_reason, carrying_tunnel};
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::accounting::CounterCheckpoint;
-use holdfast_runtime::table::indexes::directory::SessionIndexEntry;
-use holdfast_runtime::table::indexes::pseudowires::{PseudowireState, TrunkFaults};
+use holdfast_table::indexes::directory::SessionIndexEntry;
+use holdfast_table::indexes::pseudowires::{PseudowireState, TrunkFaults};
 use holdfast_telemetry::names;
 
 /// Returns the status of all pseudowires, in the order of the configuration.

@@ -9,7 +9,7 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::table::indexes::search_fields;
+use holdfast_table::indexes::search_fields;
 
 use super::local_diagnosis::pack_session_ids;
 

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use crate::watchers::path_mtu_poll_and_warning;
 use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_aaa::radius::quota;
+use holdfast_accounting::CounterCheckpoint;
 use holdfast_api::support::AccessLineIds;
 use holdfast_api::{AggregateUse, LineLimit, SessionAggregate, SessionInfo, UnverifiedLogin};
 use holdfast_cluster::records::{NextLnsRow, SessionRow, SocketAddress};
@@ -17,9 +18,8 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::{access_line, rows};
 use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::accounting::CounterCheckpoint;
-use holdfast_runtime::table::forwarding;
-use holdfast_runtime::table::forwarding::route_sync;
+use holdfast_table::forwarding;
+use holdfast_table::forwarding::route_sync;
 use holdfast_telemetry::names;
 
 /// Builds the report on a session. `now_ms` and `elapsed_ms` are the session table's two replicated clocks:
@@ -89,7 +89,7 @@ pub(crate) fn build(
         address: ppp.and_then(|_| row.grant.ipv4_address()).map(|address| address.to_string()),
         link_prefix: prefixes[0].map(|prefix| prefix.to_string()),
         delegated_prefix: prefixes[1].map(|prefix| prefix.to_string()),
-        state: holdfast_runtime::table::indexes::session_counts::state(row).into(),
+        state: holdfast_table::indexes::session_counts::state(row).into(),
         calling_number: names::text(&row.calling_number),
         called_number: names::text(&row.called_number),
         acct_session_id: row.acct_session_id.clone(),

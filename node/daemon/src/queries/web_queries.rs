@@ -9,7 +9,7 @@ use holdfast_api::{
     ApiError, Condition, ErrorCode, LacInfo, Page, PastCall, SessionInfo, TunnelOrSessionId, WhyReport,
 };
 use holdfast_monitoring::history::CallEvent;
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::names;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;

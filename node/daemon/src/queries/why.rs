@@ -25,7 +25,7 @@ use holdfast_lns::rows::session_kind::is_connecting;
 use holdfast_members::diagnostic_queries::DiagnosticQuery;
 use holdfast_members::fitness::MissingCapability;
 use holdfast_monitoring::history::{CallRecord, HistoryReader, MatchingCalls};
-use holdfast_runtime::table::indexes::directory::{SessionIndexEntry, TunnelIndexEntry};
+use holdfast_table::indexes::directory::{SessionIndexEntry, TunnelIndexEntry};
 use holdfast_telemetry::names;
 
 use super::local_diagnosis::SESSIONS_MAX as SHOWN;

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 use holdfast_protocol::{SessionId, TunnelId};
-use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::indexes::directory::TunnelSessionIndex;
 
 const FILE: &str = "last-heard";
 

@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use holdfast_accounting::obsolete_table;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::Table;
 use holdfast_cluster::log::DiskLog;
@@ -16,7 +17,6 @@ use holdfast_cluster::replica::Survivor;
 use holdfast_config::Config;
 use holdfast_io::atomic_file;
 use holdfast_members::peers::{Frame, Hello, PeerEventHandler};
-use holdfast_runtime::accounting::obsolete_table;
 
 use super::hold_down;
 

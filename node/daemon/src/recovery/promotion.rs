@@ -20,7 +20,7 @@ use holdfast_cluster::{NodeId, Timers};
 use holdfast_config::Config;
 use holdfast_io::clock;
 use holdfast_members::Members;
-use holdfast_runtime::table::TableHandle;
+use holdfast_table::TableHandle;
 use nix::sys::prctl;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;

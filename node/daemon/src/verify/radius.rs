@@ -8,7 +8,7 @@ use holdfast_aaa::radius::request::{NasIdentity, RequestContent};
 use holdfast_api::VerifiedItem;
 use holdfast_api::VerifyResult::{Failed, Passed, Untested};
 use holdfast_config::Config;
-use holdfast_runtime::radius_sockets::{RadiusHandle, RadiusOutcome};
+use holdfast_radius_client::{RadiusHandle, RadiusOutcome};
 
 /// FreeRADIUS delays a rejection by a second.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(6);

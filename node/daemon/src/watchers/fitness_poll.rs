@@ -13,7 +13,7 @@ use holdfast_io::{clock, tasks};
 use holdfast_members::Members;
 use holdfast_members::config_diff::SettingDigests;
 use holdfast_members::fitness::{FitnessInputs, FitnessReport, MissingCapability};
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 use tokio::time::{Instant, sleep};
 

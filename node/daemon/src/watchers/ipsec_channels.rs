@@ -9,7 +9,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::ipsec::{InterfaceIndex, Mark, Mode, SasAndInterfaces};
 use holdfast_io::tasks;
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::messages::TunnelCommand;
+use holdfast_table::messages::TunnelCommand;
 use tokio::time::MissedTickBehavior;
 
 /// A changed route or SA is noticed within this time.

@@ -11,7 +11,7 @@ use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::tasks;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::messages::SessionCommand;
+use holdfast_table::messages::SessionCommand;
 use holdfast_telemetry::metrics::Limit;
 
 /// The most accounting records that one query reads on the table's thread.

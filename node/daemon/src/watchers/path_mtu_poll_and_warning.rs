@@ -6,9 +6,9 @@ use std::time::Duration;
 use holdfast_cluster::records::SessionRow;
 use holdfast_dataplane::{TableUpdate, inner_mtu};
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::table::RuntimeHandles;
-use holdfast_runtime::table::forwarding::path_mtu_lookup::{PathKey, PathMtuLookup};
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::RuntimeHandles;
+use holdfast_table::forwarding::path_mtu_lookup::{PathKey, PathMtuLookup};
+use holdfast_table::indexes::directory::TunnelIndexEntry;
 use tokio::time::MissedTickBehavior;
 
 /// A decrease of the path MTU is noticed when the kernel rejects a packet. Polling finds an increase, or a

@@ -26,7 +26,7 @@ use holdfast_dataplane::{ProtectedAddresses, TableUpdate};
 use holdfast_io::netlink::{INTERNET, INTERNET6, Netlink};
 use holdfast_io::tasks::Task;
 use holdfast_members::{Members, host_addresses};
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use ipnet::IpNet;
 use tokio::sync::oneshot;

@@ -21,7 +21,7 @@ use holdfast_cluster::limits::{ROUTE_FAILED_POLLS, ROUTE_POLL_INTERVAL_MS};
 use holdfast_cluster::reachability::{Found, Lookout, Reachability, RouteState, Sample};
 use holdfast_config::Config;
 use holdfast_io::anycast::bird_client::BgpNeighbours;
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::time::MissedTickBehavior;
 

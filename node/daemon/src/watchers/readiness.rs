@@ -17,7 +17,7 @@ use holdfast_io::ThreadProgressRegistry;
 use holdfast_io::anycast::AnnouncementLevel;
 use holdfast_members::fitness::MissingCapability;
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use tokio::time::MissedTickBehavior;
 
 use super::reachability::{BirdStatus, RoutingStatus};

@@ -10,7 +10,7 @@ use holdfast_cluster::NodeId;
 use holdfast_members::Members;
 use holdfast_members::leader_messages::LeaderMessage;
 use holdfast_members::peers::Frame;
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// How often connected non-members are notified.

@@ -11,7 +11,7 @@ use holdfast_io::{Dataplane, clock};
 use holdfast_lns::ride_through::decision::{
     ForwardedPacketCounts, NoRideThroughReason, RideThroughDecider, RideThroughInputs, RideThroughMode,
 };
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 
 /// Decides whether the node rides through, publishes the decision, and logs any change.

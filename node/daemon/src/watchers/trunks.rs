@@ -11,8 +11,8 @@ use holdfast_dataplane::ethernet::Vlan;
 use holdfast_io::netlink::{Link, Netlink, guard_ports};
 use holdfast_io::tasks;
 use holdfast_io::trunk::{Trunk, TrunkSockets};
-use holdfast_runtime::table::RuntimeHandles;
-use holdfast_runtime::table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFaults};
+use holdfast_table::RuntimeHandles;
+use holdfast_table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFaults};
 use holdfast_telemetry::throttled;
 use tokio::time::MissedTickBehavior;
 

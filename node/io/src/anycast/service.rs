@@ -140,7 +140,7 @@ impl AnycastService {
         self.shared.changed.notify_all();
     }
 
-    /// Sets the networks that `holdfast_runtime::table::forwarding::route_sync` derives from the session table.
+    /// Sets the networks that `holdfast_table::forwarding::route_sync` derives from the session table.
     pub fn set_networks(&self, networks: NetworksToAnnounce) {
         self.set_tagged_networks(networks, MetricOffsets::new());
     }

@@ -2,7 +2,7 @@
 //! the L2TP peers.
 //!
 //! Only the node that owns a pseudowire uses the trunk for it, and only while it has an ownership lease from
-//! the leader (see `runtime/table/forwarding/trunk_ownership.rs`). Other nodes pass the peer's frames to the
+//! the leader (see `table/forwarding/trunk_ownership.rs`). Other nodes pass the peer's frames to the
 //! owner, and ignore the trunk's.
 
 use std::sync::Arc;

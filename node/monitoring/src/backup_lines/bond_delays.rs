@@ -14,7 +14,7 @@ use holdfast_lns::bonding::are_delays_unequal;
 use holdfast_lns::rows::multi_line::configured_bond;
 use holdfast_members::topics::{Topic, TopicHandler};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
-use holdfast_runtime::messages::TunnelCommand;
+use holdfast_table::messages::TunnelCommand;
 use holdfast_telemetry::metrics::Counter;
 use parking_lot::Mutex;
 

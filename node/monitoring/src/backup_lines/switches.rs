@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast_api::{EventKind, TimelineEvent};
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;

@@ -10,8 +10,8 @@ use holdfast_lns::bonding::LineDelay;
 use holdfast_lns::line_silence::{Observation, SilenceDetector};
 use holdfast_lns::rows::multi_line::METRIC_MAX;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::table::RuntimeHandles;
-use holdfast_runtime::table::indexes::customer_lines::Network;
+use holdfast_table::RuntimeHandles;
+use holdfast_table::indexes::customer_lines::Network;
 
 use super::switches::{Switch, SwitchCause};
 

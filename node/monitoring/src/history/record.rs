@@ -7,7 +7,7 @@ use holdfast_api::support::{AccessLineIds, SearchableCallFields, disconnect_reas
 use holdfast_cluster::records::{Reason, SessionRow, Unverified, Why};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_members::traffic::TrafficTotals;
-use holdfast_runtime::table::forwarding::route_sync;
+use holdfast_table::forwarding::route_sync;
 use ipnet::{IpNet, Ipv6Net};
 
 /// The stored form of a call. Text fields hold the unescaped bytes that the peer sent.

@@ -9,7 +9,7 @@ use holdfast_api::support::disconnect_reasons::is_overload;
 use holdfast_config::{Config, PseudowireConfig, Signalling};
 use holdfast_lns::reason;
 use holdfast_lns::rows::ethernet;
-use holdfast_runtime::table::indexes::pseudowires::PseudowireIndex;
+use holdfast_table::indexes::pseudowires::PseudowireIndex;
 
 use super::CallRecord;
 

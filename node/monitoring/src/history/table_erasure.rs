@@ -19,7 +19,7 @@ use std::time::Duration;
 use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
 use holdfast_cluster::replica::Replica;
 use holdfast_io::{atomic_file, clock, tasks};
-use holdfast_runtime::table::RuntimeHandles;
+use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::throttled;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

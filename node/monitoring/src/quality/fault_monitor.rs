@@ -9,7 +9,7 @@ use holdfast_cluster::NodeId;
 use holdfast_dataplane::DropReason;
 use holdfast_members::Members;
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
 
 use super::LineQualityHandle;
 use super::loss_attribution::{ClusterFaults, MemberFault, ProbeLossClassifier, is_receiving};

@@ -10,7 +10,7 @@ use holdfast_cluster::liveness::Health;
 use holdfast_dataplane::probe::ProbeSettings;
 use holdfast_members::Members;
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::metrics::Limit;
 
 use super::LineQualityHandle;

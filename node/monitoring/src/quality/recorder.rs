@@ -13,7 +13,7 @@ use holdfast_io::clock;
 use holdfast_lns::rows;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::table::indexes::directory::{PrefetchedSession, TunnelIndexEntry, TunnelSessionIndex};
+use holdfast_table::indexes::directory::{PrefetchedSession, TunnelIndexEntry, TunnelSessionIndex};
 use holdfast_telemetry::metrics::Counter;
 
 use super::memory::BinBuffer;

@@ -13,7 +13,7 @@ use holdfast_config::{
 };
 use holdfast_daemon::cluster::finalization::is_upgrade_pending;
 use holdfast_members::peers::credentials;
-use holdfast_runtime::radius_sockets::tls;
+use holdfast_radius_client::tls;
 use nix::unistd::{getegid, geteuid};
 use serde_json::json;
 

@@ -8,10 +8,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 /// The short targets that the manual shows, and the modules that each selects.
 const GROUPS: [(&str, &[&str]); 2] = [
     ("holdfast::peers", &["holdfast_members::peers"]),
-    (
-        "holdfast::actors",
-        &["holdfast_control", "holdfast_runtime::accounting", "holdfast_runtime::table", "holdfast::table"],
-    ),
+    ("holdfast::actors", &["holdfast_control", "holdfast_accounting", "holdfast_table", "holdfast::table"]),
 ];
 
 /// The target of the audit log of the console and the HTTP API. `[log] level` cannot turn it off.
@@ -59,13 +56,13 @@ mod tests {
 
     #[test]
     fn the_short_targets_of_the_manual_select_their_modules() {
-        let (thread, dial) = ("holdfast_runtime::table::thread", "holdfast_members::peers::dial");
+        let (thread, dial) = ("holdfast_table::thread", "holdfast_members::peers::dial");
         for path in ["holdfast_control::engine::shard", thread, ONLINE] {
             assert!(logs_debug("info,holdfast::actors=debug", path), "{path}");
         }
         assert!(logs_debug("info,holdfast::peers=debug", dial));
         assert!(!logs_debug("info,holdfast::actors=debug", dial));
-        assert!(!logs_debug("holdfast_runtime::table=warn,holdfast::actors=debug", thread));
+        assert!(!logs_debug("holdfast_table=warn,holdfast::actors=debug", thread));
     }
 
     /// Returns the log output of `work` at the level `info`.

@@ -12,7 +12,7 @@ use holdfast_cluster::limits::{COMMAND_VERSION, MINIMUM_VERSION, ROLLBACK_VERSIO
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::replica::{Replica, ReplicaConfig, Transport, VersionCeiling};
 use holdfast_host::process::Process;
-use holdfast_runtime::table::handle::take_command;
+use holdfast_table::handle::take_command;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 

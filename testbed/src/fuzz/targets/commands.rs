@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use holdfast_cluster::log::MemoryLog;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
-use holdfast_runtime::table::ProposalReplyTarget;
-use holdfast_runtime::table::engine::{EngineStepResult, TableEngine};
+use holdfast_table::ProposalReplyTarget;
+use holdfast_table::engine::{EngineStepResult, TableEngine};
 
 use self::node::Node;
 use self::script::CommandSequenceBuilder;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use holdfast_aaa::accounting::sender::Command;
 use holdfast_aaa::accounting::{Request, RequestKey};
+use holdfast_accounting::outbox::{OutboxDelivery, OutboxPage, PROPOSAL_TIMEOUT, read_stops};
 use holdfast_cluster::commands::Acknowledge;
 use holdfast_members::ClusterView;
-use holdfast_runtime::accounting::outbox::{OutboxDelivery, OutboxPage, PROPOSAL_TIMEOUT, read_stops};
 
 use super::process::{Process, ProcessOutput};
 use crate::sim::configuration::user_number;

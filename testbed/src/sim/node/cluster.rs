@@ -17,11 +17,9 @@ use holdfast_members::{ClusterView, PeerNotification, has_applied, raft_datagram
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::v3::Transport;
-use holdfast_runtime::table::ProposalReplyTarget;
-use holdfast_runtime::table::thread::failure_detector::LocalStatus;
-use holdfast_runtime::table::thread::failure_detector::decisions::{
-    DetectorInputs, FailoverCause, MemberSnapshot,
-};
+use holdfast_table::ProposalReplyTarget;
+use holdfast_table::thread::failure_detector::LocalStatus;
+use holdfast_table::thread::failure_detector::decisions::{DetectorInputs, FailoverCause, MemberSnapshot};
 use holdfast_telemetry::metrics::Counter;
 
 use super::process::{Process, ProcessOutput};

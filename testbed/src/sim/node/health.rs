@@ -8,7 +8,7 @@ use holdfast_lns::ride_through::decision::{
     ForwardedPacketCounts, RideThroughDecider, RideThroughInputs, RideThroughMode,
 };
 use holdfast_members::{ClusterView, FailoverCandidates, ride_through_inputs};
-use holdfast_runtime::table::thread::HANG_TIMEOUT;
+use holdfast_table::thread::HANG_TIMEOUT;
 
 use super::process::Process;
 

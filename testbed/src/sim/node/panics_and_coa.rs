@@ -10,7 +10,7 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
+use holdfast_table::messages::{SessionCommand, ShardInput, TunnelCommand};
 use holdfast_telemetry::metrics::Counter;
 
 use super::process::Process;

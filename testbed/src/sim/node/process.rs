@@ -19,8 +19,8 @@ use holdfast_members::raft_datagrams::RaftDatagramFilter;
 use holdfast_members::remote_session_commands::RemoteSessionCommand;
 use holdfast_members::topics::{Topic, TopicListeners};
 use holdfast_protocol::{Group, SessionIds};
-use holdfast_runtime::table::ProposalReplyTarget;
-use holdfast_runtime::table::thread::failure_detector::decisions::{DetectorCore, MemberSnapshot};
+use holdfast_table::ProposalReplyTarget;
+use holdfast_table::thread::failure_detector::decisions::{DetectorCore, MemberSnapshot};
 use holdfast_telemetry::metrics::Metrics;
 
 use super::accounting::AccountingState;
@@ -210,7 +210,7 @@ impl Process {
         self.runtime.table.replica()
     }
 
-    pub fn mass_redial(&self) -> Option<holdfast_runtime::table::mass_redial::MassRedial> {
+    pub fn mass_redial(&self) -> Option<holdfast_table::mass_redial::MassRedial> {
         self.runtime.shared.table.published().mass_redial.current()
     }
 

@@ -11,7 +11,7 @@ use holdfast_aaa::radius::client::{Client, EndpointId, Output, RadiusRequest, Se
 use holdfast_aaa::radius::{Builder, Code, verify_request};
 use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::attribute;
-use holdfast_runtime::radius_sockets::{OutcomeCallback, RadiusFailure, RadiusOutcome};
+use holdfast_radius_client::{OutcomeCallback, RadiusFailure, RadiusOutcome};
 
 use super::process::{Process, ProcessOutput};
 use crate::sim::configuration::{QUOTA_BYTES, RADIUS_SECRET as SECRET, has_quota, user_number};

@@ -10,8 +10,8 @@ use holdfast_cluster::{Effect, NodeId};
 use holdfast_members::placement::pass_leadership;
 use holdfast_members::raft_datagrams;
 use holdfast_protocol::Group;
-use holdfast_runtime::table::engine::EngineStepResult;
-use holdfast_runtime::table::handle::{ProposalReplyTarget, TableRequest};
+use holdfast_table::engine::EngineStepResult;
+use holdfast_table::handle::{ProposalReplyTarget, TableRequest};
 
 use super::process::{Process, ProcessOutput};
 use super::wire::NodeMessage;

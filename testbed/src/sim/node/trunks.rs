@@ -7,8 +7,8 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_members::ClusterView;
-use holdfast_runtime::table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFaults};
-use holdfast_runtime::table::thread::trunk_moves;
+use holdfast_table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFaults};
+use holdfast_table::thread::trunk_moves;
 use holdfast_telemetry::metrics::Counter;
 
 use super::process::Process;

@@ -20,7 +20,7 @@ use holdfast_io::InboundMessage;
 use holdfast_io::inbound::INBOUND_CAPACITY;
 use holdfast_lns::entropy::SeededRng;
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::messages::{SessionCommand, ShardInput};
+use holdfast_table::messages::{SessionCommand, ShardInput};
 use holdfast_telemetry::metrics::{Counter, Limit};
 use tokio::sync::mpsc::UnboundedReceiver;
 

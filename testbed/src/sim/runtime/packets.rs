@@ -16,8 +16,8 @@ use holdfast_members::peers::{Frame, TcpForwardedPacket};
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp_client::{PACKETS_PER_PING, packet};
-use holdfast_runtime::table::forwarding::packet_path::DataplaneControl;
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::forwarding::packet_path::DataplaneControl;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
 
 use super::Event;
 

@@ -5,9 +5,9 @@ use holdfast_aaa::radius::{Builder, Code};
 use holdfast_cluster::replica::Transport;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use holdfast_config::radius_attributes::dictionary::attribute;
-use holdfast_runtime::radius_sockets::{OutcomeCallback, RadiusOutcome};
-use holdfast_runtime::table::ProposalReplyTarget;
-use holdfast_runtime::table::engine::EngineStepResult;
+use holdfast_radius_client::{OutcomeCallback, RadiusOutcome};
+use holdfast_table::ProposalReplyTarget;
+use holdfast_table::engine::EngineStepResult;
 use holdfast_testbed::sim::runtime::{Event, RuntimeParams};
 
 use super::*;

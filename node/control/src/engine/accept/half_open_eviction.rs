@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_cluster::records::TunnelState;
-use holdfast_runtime::messages::TunnelCommand;
+use holdfast_table::messages::TunnelCommand;
 use holdfast_telemetry::metrics::Counter;
 
 use super::{admission, exceeded_backlog_limit};

@@ -8,7 +8,7 @@ use holdfast_lns::admission::sccrq_validation::{self, CapacityRefusal, SccrqReje
 use holdfast_lns::reason;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::{Refusal, TunnelId};
-use holdfast_runtime::table::ended_calls::{HistoryEvent, RefusedTunnelOrCall};
+use holdfast_table::ended_calls::{HistoryEvent, RefusedTunnelOrCall};
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;

@@ -2,7 +2,7 @@
 
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_protocol::{Group, TunnelId};
-use holdfast_runtime::table::indexes::directory::TunnelReservation;
+use holdfast_table::indexes::directory::TunnelReservation;
 
 use crate::engine::{ShardContext, ipsec_admission};
 

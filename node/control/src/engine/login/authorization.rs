@@ -1,7 +1,7 @@
 //! Authorizes an authenticated subscriber: applies policies and limits, and assigns an address.
 //!
 //! An address is reserved here, before the session opens. The reservation is confirmed when the session table
-//! stores the session as open ([`holdfast_runtime::table::forwarding`]), and the end of the session frees it.
+//! stores the session as open ([`holdfast_table::forwarding`]), and the end of the session frees it.
 
 mod ipv4_address;
 
@@ -16,7 +16,7 @@ use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_ppp::AuthRequest;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::messages::SessionCommand;
+use holdfast_table::messages::SessionCommand;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::{names, throttled};

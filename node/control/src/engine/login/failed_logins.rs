@@ -15,9 +15,9 @@ use holdfast_aaa::radius::request::{NasIdentity, ReportedSessionInfo};
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::radius_attributes::dictionary::Code;
 use holdfast_protocol::SessionIds;
-use holdfast_runtime::messages::AccessRequestResult;
-use holdfast_runtime::radius_sockets::RadiusOutcome;
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_radius_client::RadiusOutcome;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::messages::AccessRequestResult;
 use holdfast_telemetry::metrics::Counter;
 
 use super::authentication;

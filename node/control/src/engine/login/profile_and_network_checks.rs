@@ -4,11 +4,11 @@
 //! Both the configuration and a RADIUS server can be wrong. The subscriber is then refused, and the log says what
 //! cannot be assigned.
 
+use holdfast_aaa::fixed_networks::{self, AssignmentError, NON_POOL_NETWORKS_MAX};
 use holdfast_aaa::local_users;
 use holdfast_cluster::records::Why;
 use holdfast_config::AddressSpace;
 use holdfast_config::values::reserved_networks::InfrastructureAddresses;
-use holdfast_aaa::fixed_networks::{self, AssignmentError, NON_POOL_NETWORKS_MAX};
 use holdfast_lns::session::LoginDenial;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_protocol::SessionIds;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_protocol::TunnelId;
-use holdfast_runtime::messages::TunnelSnapshot;
+use holdfast_table::messages::TunnelSnapshot;
 
 /// The restore budget for one turn of 10 ms, in sessions. Tunnels that get a message are exempt.
 const SESSIONS_PER_TURN: usize = 512;

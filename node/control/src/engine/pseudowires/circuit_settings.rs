@@ -14,7 +14,7 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::v3::Pseudowire;
 use holdfast_protocol::v3::iana::call_result::UNSUPPORTED_TYPE;
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
 
 use crate::engine::ControlPlaneState;
 

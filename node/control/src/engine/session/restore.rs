@@ -14,7 +14,7 @@ use holdfast_lns::terminate_cause;
 use holdfast_lns::tunnel::{RefusedSessionChange, SessionRequest};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::message::Proxy;
-use holdfast_runtime::messages::TunnelCommand;
+use holdfast_table::messages::TunnelCommand;
 
 use super::SessionEngine;
 use crate::engine::login::authorization;

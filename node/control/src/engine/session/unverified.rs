@@ -11,8 +11,8 @@ use holdfast_lns::reason;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
 use holdfast_ppp::mppe::Mode;
 use holdfast_ppp::{AuthRequest, Cause};
-use holdfast_runtime::radius_sockets::RadiusOutcome;
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_radius_client::RadiusOutcome;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
 
 use super::SessionEngine;
 use crate::engine::login::{authorization, mppe};

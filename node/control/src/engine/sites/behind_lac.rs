@@ -11,7 +11,7 @@ use std::sync::Arc;
 use holdfast_cluster::Initiator;
 use holdfast_config::SiteConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
-use holdfast_runtime::messages::TunnelCommand;
+use holdfast_table::messages::TunnelCommand;
 use holdfast_telemetry::metrics::Counter;
 
 use super::{

@@ -14,8 +14,8 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::{SessionId, Settings, TunnelId};
-use holdfast_runtime::messages::TunnelSnapshot;
-use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::indexes::directory::TunnelSessionIndex;
+use holdfast_table::messages::TunnelSnapshot;
 use holdfast_telemetry::metrics::Counter;
 
 use super::{TunnelEngine, stop_sessions};

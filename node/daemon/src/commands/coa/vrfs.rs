@@ -9,7 +9,7 @@ use holdfast_aaa::radius::vrf_names;
 use holdfast_api::support::stored_vrf_name;
 use holdfast_lns::rows::vrf::VrfSettings;
 use holdfast_lns::session_change::SessionSettingsChange;
-use holdfast_runtime::table::indexes::vrfs::VrfIndex;
+use holdfast_table::indexes::vrfs::VrfIndex;
 
 use super::MatchedSession;
 

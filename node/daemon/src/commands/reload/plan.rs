@@ -8,7 +8,7 @@ use holdfast_config::{Config, ReloadDiff};
 use holdfast_io::anycast::bird_config;
 use holdfast_io::{tasks, xdp};
 use holdfast_members::peers::credentials;
-use holdfast_runtime::radius_sockets::tls;
+use holdfast_radius_client::tls;
 
 use super::{Fingerprint, conflicts, session_effects, tunnel_effects};
 use crate::NodeBackend;

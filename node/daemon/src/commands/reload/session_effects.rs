@@ -9,7 +9,7 @@ use holdfast_cluster::records::{SessionRow, Unverified};
 use holdfast_config::{AggregateTerms, Config, FilterConfig, PolicyConfig, UserConfig};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_runtime::table::indexes::directory::SessionIndexEntry;
+use holdfast_table::indexes::directory::SessionIndexEntry;
 
 use super::plan::Finding::{self, Conflict, Effect};
 

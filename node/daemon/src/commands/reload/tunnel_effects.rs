@@ -8,7 +8,7 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_config::{Config, LacConfig, Secret};
 use holdfast_dataplane::ipsec::Protection;
 use holdfast_lns::rows::ethernet;
-use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
 
 use super::plan::Finding::{self, Conflict, Effect};
 use crate::NodeBackend;

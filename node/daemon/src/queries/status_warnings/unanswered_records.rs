@@ -2,10 +2,10 @@
 
 use holdfast_aaa::accounting::sender::UnansweredRecords;
 use holdfast_aaa::accounting::stored_nas;
+use holdfast_accounting::undelivered;
 use holdfast_api::frontend::human;
 use holdfast_api::{Condition, ConditionCode};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_runtime::accounting::undelivered;
 
 pub(super) fn conditions(shared: &NodeHandles) -> Vec<Condition> {
     let (delivery, config) = (&shared.table.published().accounting.delivery, shared.config.load());

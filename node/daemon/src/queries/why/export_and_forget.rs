@@ -8,7 +8,7 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_members::call_history_messages;
-use holdfast_runtime::table::ended_calls::HistoryEvent;
+use holdfast_table::ended_calls::HistoryEvent;
 use holdfast_telemetry::names;
 use tokio::sync::oneshot;
 

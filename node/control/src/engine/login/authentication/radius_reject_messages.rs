@@ -7,7 +7,7 @@ use holdfast_cluster::records::{Reason, Why};
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_lns::reason;
 use holdfast_lns::session::LoginDenial;
-use holdfast_runtime::radius_sockets::RadiusFailure;
+use holdfast_radius_client::RadiusFailure;
 use holdfast_telemetry::metrics::Counter;
 
 use crate::engine::ControlPlaneState;
