@@ -324,8 +324,7 @@ counters! {
         "Queries for the traffic counters of accounting records that no majority of the members answered; the \
          records are delayed.";
     RowsUndecodable => "rows_undecodable_total",
-        "Tunnels and sessions with stored state that this node cannot decode; it does not serve them unless that \
-         state is optional.";
+        "Tunnels and sessions with stored state that this node cannot decode; it does not serve them.";
     LedgerFull => "ledger_full_total",
         "Sessions whose traffic counters did not fit in the keeper's shared memory; if the daemon is killed, \
          their counts since the last checkpoint are lost.";
