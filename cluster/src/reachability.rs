@@ -25,7 +25,7 @@ pub enum RouteState {
     /// Not determined yet, because the node has no destination to check.
     #[default]
     Unknown,
-    /// Never reported, because the node needs no such route or runs an older release.
+    /// Never reported, because the node needs no such route.
     Unsaid,
     /// Reachable.
     There,
@@ -70,16 +70,15 @@ impl RouteState {
         }
     }
 
-    /// Converts the value in a probe. Returns `None` if the sender does not report it.
-    fn from_reported(reported: ReportedRoute) -> Option<Self> {
-        Some(match reported {
-            ReportedRoute::Nothing => return None,
+    fn from_reported(reported: ReportedRoute) -> Self {
+        match reported {
+            ReportedRoute::Nothing => Self::Unsaid,
             ReportedRoute::Unknown => Self::Unknown,
             ReportedRoute::There => Self::There,
             ReportedRoute::InDoubt => Self::InDoubt,
             ReportedRoute::Lost => Self::Lost,
             ReportedRoute::Returning => Self::Returning,
-        })
+        }
     }
 }
 
@@ -123,25 +122,17 @@ impl Reachability {
         extent(self.lacs != RouteState::Lost, self.core != RouteState::Lost)
     }
 
-    /// Writes the reachability into a probe's status, including the flags for older releases that track only
-    /// the LACs.
+    /// Writes the reachability into a probe's status.
     pub(crate) fn write_to_status(self, status: &mut Standing) {
-        status.lacks_route = self.perhaps() < Extent::Whole;
-        status.route_in_doubt = self.surely() < Extent::Whole;
         status.set_lacs(self.lacs.to_reported());
         status.set_core(self.core.to_reported());
     }
 
     /// Reads another member's reachability from its probe's status.
     pub(crate) fn from_status(status: &Standing) -> Self {
-        let of_old = match (status.lacks_route, status.route_in_doubt) {
-            (true, _) => RouteState::Lost,
-            (false, true) => RouteState::InDoubt,
-            (false, false) => RouteState::Unsaid,
-        };
         Self {
-            lacs: RouteState::from_reported(status.lacs()).unwrap_or(of_old),
-            core: RouteState::from_reported(status.core()).unwrap_or(RouteState::Unsaid),
+            lacs: RouteState::from_reported(status.lacs()),
+            core: RouteState::from_reported(status.core()),
         }
     }
 }
@@ -200,28 +191,14 @@ mod tests {
     }
 
     #[test]
-    fn reachability_round_trips_and_sets_the_legacy_flags() {
+    fn reachability_round_trips() {
         for lacs in ALL {
             for core in ALL {
                 let (reachability, mut status) = (Reachability { lacs, core }, Standing::default());
                 reachability.write_to_status(&mut status);
                 assert_eq!(Reachability::from_status(&status), reachability);
-                assert_eq!(status.lacks_route, lacs == RouteState::Lost || core == RouteState::Lost);
-                assert_eq!(status.route_in_doubt, !lacs.is_sure() || !core.is_sure());
             }
         }
-    }
-
-    #[test]
-    fn older_release_reports_only_lac_reachability() {
-        let decode = |no_route, uncertain| {
-            let old = Standing { lacks_route: no_route, route_in_doubt: uncertain, ..Standing::default() };
-            Reachability::from_status(&old)
-        };
-        let lacs = |lacs| Reachability { lacs, core: RouteState::Unsaid };
-        assert_eq!(decode(true, true), lacs(RouteState::Lost));
-        assert_eq!(decode(false, true), lacs(RouteState::InDoubt));
-        assert_eq!(decode(false, false), Reachability::UNSAID);
     }
 
     #[test]

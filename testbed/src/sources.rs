@@ -33,11 +33,6 @@ pub fn relative(workspace: &Path, path: &Path) -> String {
     path.strip_prefix(workspace).unwrap_or(path).display().to_string()
 }
 
-/// The file without its comments and literals, or nothing if it has only tests.
-pub fn code_of(path: &Path) -> String {
-    if is_tests(path) { String::new() } else { strip(&fs::read_to_string(path).unwrap_or_default()) }
-}
-
 /// Whether the file contains only tests.
 pub fn is_tests(path: &Path) -> bool {
     let mut parts = path.components().filter_map(|part| part.as_os_str().to_str());
@@ -51,19 +46,6 @@ pub fn without_tests(code: &str) -> String {
         pair[0].trim() == "#[cfg(test)]" && pair[1].contains("mod ") && pair[1].ends_with('{')
     });
     lines[..tests.unwrap_or(lines.len())].join("\n")
-}
-
-/// Replaces each comment and each string or character literal with a space, and keeps the line numbers.
-fn strip(source: &str) -> String {
-    let mut code = String::with_capacity(source.len());
-    let mut copied = 0;
-    for range in comments_and_literals(source) {
-        code.push_str(&source[copied..range.start]);
-        copied = range.end;
-        code.extend(source[range].matches('\n'));
-        code.push(' ');
-    }
-    code + &source[copied..]
 }
 
 /// The string literals of a source file as they are written, including their quotes.
@@ -128,12 +110,6 @@ fn quoted_length(rest: &str, quote: char) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn comments_and_literals_are_ignored() {
-        let source = "let a = \"Instant \\\" Instant\"; // Instant\nlet b = r#\"Instant\"#; /* Instant */ let c: &'a Instant;";
-        assert_eq!(strip(source), "let a =  ;  \nlet b =  ;   let c: &'a Instant;");
-    }
 
     #[test]
     fn string_literals_are_found_outside_comments() {

@@ -343,14 +343,14 @@ proptest! {
         lease_ms in any::<u32>(),
         wait in 0u64..100_000,
         leader in 1u64..4,
-        [lacks_route, route_in_doubt, full] in any::<[bool; 3]>(),
+        full in any::<bool>(),
         [lacs, core] in any::<[i32; 2]>(),
     ) {
         let mut liveness = one_of_three(leader);
         liveness.handle_timeout(T0);
         let _ = liveness.handle_message(at(wait), NodeId::new(2), &octets);
         let [sequence, boot, term, applied, incarnation, other_support_ms] = numbers;
-        let wild = Standing { term, leader, applied, incarnation, lacks_route, route_in_doubt, full, horizon: applied, lacs, core, health: lacs, wanted_timeout_ms: applied as u32 };
+        let wild = Standing { term, leader, applied, incarnation, full, horizon: applied, lacs, core, health: lacs, wanted_timeout_ms: applied as u32 };
         for standing in [wild, status_with_leader(leader)] {
             let standing = Some(standing);
             deliver_message(&mut liveness, at(wait), 2, Body::Probe(Probe { sequence, boot, standing }));

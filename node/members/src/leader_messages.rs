@@ -1,8 +1,7 @@
 //! Forwards operator commands that only the leader can execute, and returns the leader's replies. Members
 //! also use these messages to notify a node that it was removed from the cluster.
 //!
-//! Each message is a tag followed by JSON. Older releases support only shorter commands, and ignore unknown
-//! tags.
+//! Each message is a tag followed by JSON.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -20,9 +19,6 @@ use crate::peers::tags;
 
 /// Maximum queued commands from other nodes. Further commands are dropped and counted.
 const COMMANDS_MAX: usize = 16;
-
-/// The timeout of a request from an older release, which does not send one.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(26);
 
 /// Upper limit for the timeout in a request.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
@@ -68,9 +64,8 @@ pub struct LeaderRequest {
     pub token: u64,
     #[serde(rename = "order")]
     pub operation: ClusterOperation,
-    /// The requester's remaining timeout in milliseconds. Older releases omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub remaining_ms: Option<u64>,
+    /// The requester's remaining timeout in milliseconds.
+    pub remaining_ms: u64,
 }
 
 /// A request that waits to be executed.
@@ -93,8 +88,7 @@ pub struct LeaderReply {
 
 impl LeaderRequest {
     fn remaining(&self) -> Duration {
-        let reported = self.remaining_ms.map(Duration::from_millis);
-        reported.unwrap_or(DEFAULT_TIMEOUT).min(TIMEOUT_MAX)
+        Duration::from_millis(self.remaining_ms).min(TIMEOUT_MAX)
     }
 }
 
@@ -190,7 +184,7 @@ mod tests {
             LeaderMessage::Ask(LeaderRequest {
                 token: 7,
                 operation: ClusterOperation::Add { node: NodeId::new(4) },
-                remaining_ms: Some(900),
+                remaining_ms: 900,
             }),
             LeaderMessage::Answered(LeaderReply {
                 token: 7,
@@ -212,7 +206,7 @@ mod tests {
         let queues = LeaderCommandQueues::default();
         let request_with = |token| {
             let operation = ClusterOperation::Remove { node: NodeId::new(2) };
-            let request = LeaderRequest { token, operation, remaining_ms: None };
+            let request = LeaderRequest { token, operation, remaining_ms: 900 };
             queues.take(NodeId::new(3), LeaderMessage::Ask(request))
         };
         assert!((0..COMMANDS_MAX as u64).all(request_with));
@@ -229,7 +223,6 @@ mod tests {
                 other => panic!("{text}: {other:?}"),
             }
         };
-        assert_eq!(remaining(""), DEFAULT_TIMEOUT, "sent by an older version");
         assert_eq!(remaining(",\"remaining_ms\":900"), Duration::from_millis(900));
         assert_eq!(remaining(&format!(",\"remaining_ms\":{}", u64::MAX)), TIMEOUT_MAX);
     }

@@ -22,7 +22,7 @@ pub fn messages() -> Vec<Vec<u8>> {
     let faults = trunk_reports::TrunkFaults([("eth1".into(), [(7, "down".into())].into())].into());
     let mut all = vec![
         relay_codec::encode_disconnect(ids.0, Some(ids.1)),
-        LeaderMessage::Ask(LeaderRequest { token: 1, operation, remaining_ms: Some(5) }).encode(),
+        LeaderMessage::Ask(LeaderRequest { token: 1, operation, remaining_ms: 5 }).encode(),
         LeaderMessage::Answered(LeaderReply { token: 1, answer }).encode(),
         LeaderMessage::NoMember.encode(),
         HandoverMessage::HandOver(handover).encode(),

@@ -184,7 +184,7 @@ pub(crate) async fn forward_to_leader(
 ) -> Result<LeaderCommandOutcome, ApiError> {
     let (token, answer) = members.leader_orders().expect();
     let remaining = until.saturating_duration_since(Instant::now()).as_millis();
-    let request = LeaderRequest { token, operation, remaining_ms: u64::try_from(remaining).ok() };
+    let request = LeaderRequest { token, operation, remaining_ms: remaining as u64 };
     let question = LeaderMessage::Ask(request).encode();
     if !members.peers().send(leader, Frame::Message(question)) {
         let text = format!(
