@@ -42,6 +42,7 @@ def common(name, addresses, pool):
         section("[node]", name=name, data_dir=os.path.abspath(name), listen=[f"{it}:1701" for it in addresses], shards=1),
         section("[api]", socket=os.path.abspath(f"{name}.sock")),
         section("[tun]", enabled="never"),
+        section("[login]", netmask_routes="all"),
         section("[ppp]", dns=["192.0.2.53"], dns6=["2001:db8::53"]),
         section("[[pool]]", name="default", prefixes=[f"100.{pool}.0.0/24"], link_prefixes=[f"2001:db8:{pool}::/56"],
                 delegated_prefixes=[f"2001:db8:1{pool}::/48"], delegated_length=56),

@@ -13,7 +13,7 @@ use holdfast_cluster::commands::{CommandBatch, Raise};
 use holdfast_cluster::table::Restore;
 
 /// The archives, and the data directories in each.
-const RECORDINGS: [(&str, &[&str]); 9] = [
+const RECORDINGS: [(&str, &[&str]); 10] = [
     ("kinds-11", &["log", "snapshot"]),
     ("ipsec-11", &["log"]),
     ("kinds-12", &["log", "snapshot"]),
@@ -23,6 +23,7 @@ const RECORDINGS: [(&str, &[&str]); 9] = [
     ("kinds-16", &["log", "snapshot"]),
     ("kinds-17", &["log", "snapshot"]),
     ("kinds-50d8bc7", &["log", "snapshot"]),
+    ("kinds-18", &["log", "snapshot"]),
 ];
 
 /// A child process inherits the lock of an open log until its exec. So `tar` must not start while a test reopens a log.

@@ -59,6 +59,10 @@ pub fn parse_coa<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> Pars
                 Outcome::Applied
             }
             (None, Action::Quota(kind)) => volume.take(item, kind),
+            // Until the table can store it, it is as harmless as in the previous release.
+            (None, Action::Stored(stored)) if !stored.restricts && context.table_version < stored.since => {
+                Outcome::Ignored(stored_values::NOT_FINALIZED)
+            }
             (None, Action::Stored(stored)) if stored.is_changeable => {
                 stored_values::read(&mut change.grant, stored, &item.value, context)
                     .map_or_else(Outcome::rejected, |()| Outcome::Applied)
@@ -97,6 +101,13 @@ pub fn parse_disconnect<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) 
             (None, attribute::ACCT_TERMINATE_CAUSE) => Outcome::Applied,
             // A quota ends with its session, whatever its value.
             _ if matches!(item.action, Action::Quota(_)) => Outcome::Applied,
+            // Billing systems repeat the plan.
+            _ if let Action::Stored(stored) = item.action
+                && stored.is_changeable
+                && !stored.restricts =>
+            {
+                Outcome::Applied
+            }
             _ if is_repeatable(item) => {
                 repeated.push(item.clone());
                 Outcome::Applied
@@ -378,11 +389,26 @@ mod tests {
     }
 
     #[test]
+    fn value_that_the_table_cannot_store_yet_fails_a_request_only_if_it_restricts() {
+        fn before_finalization<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> ParsedRequest<'a> {
+            parse_coa(packet, AttributeContext { table_version: 1, ..context })
+        }
+        let change = parse_request(before_finalization, |b| _ = b.text(25, "gold").u32(85, 600));
+        assert_eq!(
+            change.map(|it| (it.classes, it.grant.interim_interval_s)),
+            Ok((Some(vec![b"gold".to_vec()]), None))
+        );
+        let change = parse_request(before_finalization, |b| _ = b.text(25, "gold").u32(27, 600));
+        assert_eq!(change, Err(ErrorCause::InvalidAttributeValue));
+    }
+
+    #[test]
     fn disconnect_request_can_change_only_class() {
         let parse = |fill: fn(&mut Builder)| parse_request(parse_disconnect, fill);
         assert_eq!(parse(|b| _ = b.u32(49, 6).text(18, "bye")), Ok(SessionSettingsChange::default()));
         let classes = parse(|b| _ = b.text(25, "last")).map(|change| change.classes);
         assert_eq!(classes, Ok(Some(vec![b"last".to_vec()])));
+        assert_eq!(parse(|b| _ = b.u32(85, 600)), Ok(SessionSettingsChange::default()));
         assert_eq!(parse(|b| _ = b.u32(27, 60)), Err(ErrorCause::UnsupportedAttribute));
         assert_eq!(
             parse(|b| _ = b.u32(6, 17)),

@@ -11,6 +11,9 @@ use super::rates_and_filters::AttributeContext;
 /// The shortest interim interval in seconds (RFC 2869 §5.16).
 const SHORTEST_INTERVAL_S: u32 = 60;
 
+pub(crate) const NOT_FINALIZED: &str =
+    "cannot be stored until the upgrade is finalized; run \"holdfast cluster finalize\"";
+
 pub(crate) fn read(
     grant: &mut Grant,
     stored: &StoredValue,
@@ -18,9 +21,7 @@ pub(crate) fn read(
     context: AttributeContext<'_>,
 ) -> Result<(), AttributeValueError> {
     if context.table_version < stored.since {
-        return Err(
-            a.wrong("cannot be stored until the upgrade is finalized; run \"holdfast cluster finalize\"")
-        );
+        return Err(a.wrong(NOT_FINALIZED));
     }
     match stored.field {
         GrantField::Number(field) => *field(grant) = a.u32()?,

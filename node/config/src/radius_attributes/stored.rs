@@ -11,7 +11,8 @@ pub struct StoredValue {
     pub is_changeable: bool,
     /// Whether it restricts the subscriber, so that a login is rejected if the value cannot be applied.
     pub restricts: bool,
-    /// The first table version that has the field. Until then, the value cannot be applied.
+    /// The first table version that has the field. Until then, the value cannot be applied. Give a new field's version
+    /// as a number, because the constants change with each release.
     pub since: u32,
 }
 
@@ -37,3 +38,32 @@ impl PartialEq for StoredValue {
 }
 
 impl Eq for StoredValue {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::radius_attributes::Action;
+    use crate::radius_attributes::table::TABLE;
+
+    /// A CoA-Request reaches the session's owner as JSON, which has only the `optional` fields of a grant.
+    #[test]
+    fn every_changeable_value_can_be_sent_to_another_member() {
+        let changeable = TABLE.iter().filter_map(|row| match row.action {
+            Action::Stored(stored) if stored.is_changeable => Some((row.attributes[0].name, stored)),
+            _ => None,
+        });
+        for (name, stored) in changeable {
+            let mut grant = Grant::default();
+            match stored.field {
+                GrantField::Number(field) | GrantField::Timeout(field) | GrantField::Interval(field) => {
+                    *field(&mut grant) = 60
+                }
+                GrantField::Text(field) => field(&mut grant).push('a'),
+                GrantField::Bytes(field) => field(&mut grant).push(1),
+                GrantField::Deadline(field) => *field(&mut grant) = Some(1),
+            }
+            let sent = serde_json::to_string(&grant).expect("a grant serializes");
+            assert_eq!(serde_json::from_str::<Grant>(&sent).ok(), Some(grant), "{name}");
+        }
+    }
+}
