@@ -141,7 +141,6 @@ fn upgrade_ppp(mut old: v17::PppRow) -> PppRow {
         passes_frames: old.ncps.iter().any(|ncp| ncp.open),
         opened: (old.opened_ms > 0 || old.opened_elapsed_ms > 0).then_some(opened),
         ending_cause: marker(ENDING).map(|mark| mark.request_id),
-        ..PppRow::default()
     })
 }
 

@@ -27,6 +27,12 @@ fn row(state: TunnelState) -> TunnelRow {
 }
 
 fn restore_tunnel(row: &TunnelRow) -> Tunnel {
+    let mut tunnel = restore_with_output(row);
+    drain(&mut tunnel);
+    tunnel
+}
+
+fn restore_with_output(row: &TunnelRow) -> Tunnel {
     let params = RestoreParams {
         v3: None,
         row,
@@ -36,9 +42,7 @@ fn restore_tunnel(row: &TunnelRow) -> Tunnel {
         accounting_prefix: 1,
         max_sessions: 65_535,
     };
-    let mut tunnel = Tunnel::restore(NOW, Settings::default(), &params);
-    drain(&mut tunnel);
-    tunnel
+    Tunnel::restore(NOW, Settings::default(), &params)
 }
 
 fn drain(tunnel: &mut Tunnel) -> Vec<Command> {

@@ -344,7 +344,11 @@ impl ForwardingUpdater {
     }
 }
 
-/// Whether this is a subscriber's call that has neither PPP state nor sequence numbers.
+/// Whether this is a subscriber's call that has neither PPP state nor sequence numbers, and is no customer's line.
 fn is_plain_call(row: &SessionRow) -> bool {
-    row.ppp.is_none() && !row.sequencing_required && matches!(SessionKind::of(row), SessionKind::Terminated)
+    let is_line = row.grant.multi_line.is_some() || row.marks != Default::default();
+    row.ppp.is_none()
+        && !row.sequencing_required
+        && !is_line
+        && matches!(SessionKind::of(row), SessionKind::Terminated)
 }

@@ -164,8 +164,10 @@ fn a_new_owner_refuses_the_calls_that_were_waiting() {
         old.run(0, 0);
     }
     old.run(0, 2);
-    let tunnel =
-        restore_tunnel(&TunnelRow { notes: old.tunnel.notes.clone(), ..row(TunnelState::Established) });
+    let tunnel = super::restore_with_output(&TunnelRow {
+        notes: old.tunnel.notes.clone(),
+        ..row(TunnelState::Established)
+    });
     let mut new = Overloaded { tunnel, ..old };
     new.run(0, 0);
     assert_eq!(new.sent(MessageType::Cdn), Vec::from_iter(3..=300));
