@@ -468,6 +468,13 @@ fn broad_entry_of_ignore_attributes_does_not_hide_another_lns() {
 }
 
 #[test]
+fn vpdn_group_beside_an_endpoint_is_applied() {
+    let switched =
+        login(FORWARD, &["vpdn:ip-addresses=192.0.2.9", "vpdn:vpdn-group=shops"].map(cisco_av_pair));
+    assert_eq!((switched.accepted().next.len(), switched.reported.len()), (1, 0));
+}
+
+#[test]
 fn switched_session_ignores_attributes_for_local_service() {
     let sent = [
         (0, 67, &b"192.0.2.1"[..]),

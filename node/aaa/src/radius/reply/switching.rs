@@ -49,8 +49,9 @@ pub(super) fn read(findings: &mut [AttributeResult<'_>], request: &AccessRequest
     }
     for finding in findings.iter_mut().filter(|finding| finding.outcome == Outcome::Applied) {
         let key = finding.item.name.key().strip_prefix("vpdn:");
-        let is_read = finding.item.action == Action::Tunnel(TunnelAttribute::Read)
-            && key.is_none_or(|key| VPDN_KEYS.contains(&key));
+        let is_read = key.map_or(finding.item.action == Action::Tunnel(TunnelAttribute::Read), |key| {
+            VPDN_KEYS.contains(&key)
+        });
         finding.outcome = match (next.is_empty(), wrong.is_empty()) {
             (true, true) => Outcome::Rejected(NO_LNS),
             // An invalid attribute is the real cause, so the rejection names that attribute instead.
