@@ -9,6 +9,7 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use serde::{Deserialize, Serialize};
 
 use crate::commands::{PutSession, RemoveSession, SessionChange, SessionKey, session_change};
+use crate::limits::{COMMAND_OCTETS_MAX, ROW_OCTETS_MAX, SESSION_CHANGES_MAX};
 use crate::records::{Caller, Prefix, SessionRow, SocketAddress, TunnelRow};
 
 /// Converts a stored tunnel ID. Returns `None` if it is 0 or exceeds 16 bits.
@@ -227,6 +228,29 @@ impl SessionKey {
 }
 
 impl SessionChange {
+    /// How many of these changes fit into one command. Half of its size is left for the tunnel's own part.
+    pub fn count_fitting<'a>(changes: impl ExactSizeIterator<Item = &'a Self>) -> usize {
+        const OCTETS_MAX: usize = COMMAND_OCTETS_MAX / 2;
+        const ALWAYS_FIT: usize = OCTETS_MAX / ROW_OCTETS_MAX;
+        if changes.len() <= ALWAYS_FIT {
+            return changes.len();
+        }
+        let mut octets = 0;
+        let fits = |change: &&Self| {
+            octets += prost::Message::encoded_len(*change);
+            octets <= OCTETS_MAX
+        };
+        changes.take(SESSION_CHANGES_MAX).take_while(fits).count().max(1)
+    }
+
+    /// The session that this change replaces.
+    pub fn replaced(&self) -> Option<&SessionKey> {
+        match self.change.as_ref()? {
+            session_change::Change::Put(put) => put.replaces.as_ref(),
+            session_change::Change::Remove(_) => None,
+        }
+    }
+
     /// Returns the ID of the changed session.
     pub fn id(&self) -> Option<SessionId> {
         match self.change.as_ref()? {

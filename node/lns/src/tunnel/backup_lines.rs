@@ -15,9 +15,13 @@ impl Tunnel {
     /// whose rows are just changing are left alone, because the caller repeats its request until the rows show it.
     pub fn mark_lines(&mut self, now: Now, sessions: &[SessionId], mark: impl Fn(&mut LineMarks)) {
         let proposed = self.proposals.changes().flat_map(|change| &change.sessions);
-        let changing = BTreeSet::from_iter(proposed.chain(&self.changes).filter_map(|change| change.id()));
+        let changed = proposed.chain(&self.changes).flat_map(|change| {
+            let replaced = change.replaced().filter(|key| key.tunnel_id == u32::from(self.id.get()));
+            [change.id().map(|id| u32::from(id.get())), replaced.map(|key| key.session_id)]
+        });
+        let changing = BTreeSet::from_iter(changed.flatten());
         for batch in sessions.chunks(SESSION_CHANGES_MAX) {
-            for &id in batch.iter().filter(|id| !changing.contains(id)) {
+            for &id in batch.iter().filter(|id| !changing.contains(&u32::from(id.get()))) {
                 let Some(stored) = self.stored_row(id).filter(|_| self.sessions.contains(&id)) else {
                     continue;
                 };

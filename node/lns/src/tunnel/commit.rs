@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::Refusal;
+use holdfast_cluster::commands::SessionChange;
 use holdfast_cluster::commands::{ChangeTunnel, TunnelUpdate};
-use holdfast_cluster::limits::{SESSION_CHANGES_MAX, TOMBSTONE_MS};
+use holdfast_cluster::limits::TOMBSTONE_MS;
 use holdfast_cluster::records::{QueuedMessage, TunnelState};
 use holdfast_protocol::{Progress, SessionId};
 
@@ -65,9 +66,10 @@ impl Tunnel {
     pub(super) fn propose(&mut self, now: Now) {
         while self.refused_change.is_none() && self.has_changed() {
             self.store_unanswered_calls();
-            let last = self.changes.len() <= SESSION_CHANGES_MAX;
+            let count = SessionChange::count_fitting(self.changes.iter());
+            let last = count == self.changes.len();
             let progress = if last { self.connection.progress() } else { self.proposed };
-            let change = Arc::new(self.next_change(now, progress));
+            let change = Arc::new(self.next_change(now, progress, count));
             let effects = if last { std::mem::take(&mut self.held) } else { Vec::new() };
             self.proposed = progress;
             self.commands.push_back(Command::Propose(change.clone()));
@@ -88,7 +90,7 @@ impl Tunnel {
         if self.abandoned { TunnelState::Closed } else { rows::tunnel_state(self.connection.state()) }
     }
 
-    fn next_change(&mut self, now: Now, progress: Progress) -> ChangeTunnel {
+    fn next_change(&mut self, now: Now, progress: Progress, count: usize) -> ChangeTunnel {
         let new = usize::from(progress.queued.wrapping_sub(self.proposed.queued));
         let messages = self
             .connection
@@ -96,12 +98,12 @@ impl Tunnel {
             .take(new)
             .map(|(ns, octets)| QueuedMessage { ns: u32::from(ns), octets: octets.to_vec() })
             .collect();
-        let is_last = self.changes.len() <= SESSION_CHANGES_MAX;
+        let is_last = count == self.changes.len();
         let notes = (is_last && std::mem::take(&mut self.has_new_notes)).then(|| self.notes.clone());
         let sessions = match is_last {
             // This reuses the queue's memory, and saves a copy of each row.
             true => std::mem::take(&mut self.changes).into(),
-            false => self.changes.drain(..SESSION_CHANGES_MAX).collect(),
+            false => self.changes.drain(..count).collect(),
         };
         let update = self.take_state_update(now);
         let is_over = matches!(self.state, TunnelState::Closing | TunnelState::Closed);

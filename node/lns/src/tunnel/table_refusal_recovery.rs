@@ -127,6 +127,7 @@ impl Tunnel {
     ) {
         let unknown = row.is_none();
         let user = self.discard_pending_changes(now, session, unknown);
+        self.line_marks.remove(&session);
         if !self.sessions.contains(&session) {
             // The session has already ended.
             return;

@@ -77,6 +77,19 @@ fn commands_wait_until_all_parts_of_a_split_change_are_accepted() {
 }
 
 #[test]
+fn many_large_rows_are_split_by_their_size() {
+    let mut tunnel = restore_tunnel(&row(TunnelState::Established));
+    let row = SessionRow { calling_number: vec![0; 20_000], ..SessionRow::default() };
+    tunnel.changes.extend(std::iter::repeat_n(put(row, None), 120));
+    tunnel.process_pending(NOW);
+    let sizes = drain(&mut tunnel).into_iter().filter_map(|command| match command {
+        Command::Propose(change) => Some(change.sessions.len()),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(sizes), [52, 52, 16]);
+}
+
+#[test]
 fn closed_tunnel_past_its_deadline_is_removed_without_retransmitting() {
     let mut over = row(TunnelState::Closed);
     over.deadline_ms = NOW.table_ms;
