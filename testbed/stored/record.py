@@ -16,7 +16,7 @@ LINE = {1: b"dslam 1/1/3", 129: struct.pack("!Q", 2_000_000), 130: struct.pack("
 EXPIRY = struct.pack("!IBB", 14122, 9, 22) + b"2100-01-01T00:00:00Z"
 # Mikrotik-Recv-Limit, Mikrotik-Xmit-Limit and Mikrotik-Total-Limit-Gigawords.
 QUOTA = struct.pack("!I" + 3 * "BBI", 14988, 1, 6, 1_000_000, 2, 6, 2_000_000, 18, 6, 5)
-# Framed-IP-Address with a Framed-IP-Netmask or a Framed-Route. Together they make a shared network.
+# Framed-IP-Address with a Framed-IP-Netmask or a Framed-Route.
 REPLIES = {"netmask": {8: bytes([198, 51, 100, 10]), 9: bytes([255, 255, 255, 0]), 26: EXPIRY},
            "framed-route": {8: bytes([198, 51, 100, 33]), 22: b"198.51.100.32/27", 26: QUOTA}}
 
