@@ -9,8 +9,8 @@ use prost::Message;
 
 use crate::migrate;
 use crate::records::{
-    Grant, IpsecMode, MppeKeys, MultiLine, NcpRow, Original, PppRow, Prefix, Reason, Service, SessionRow,
-    TunnelRow, UnansweredCalls, Unverified, Why,
+    Grant, IpsecMode, LineMarks, MppeKeys, MultiLine, NcpRow, Original, PppRow, Prefix, Reason, Service,
+    SessionRow, TunnelRow, UnansweredCalls, Unverified, Why, Withheld, WithheldCause,
 };
 
 const VLAN_MAX: u32 = 4094;
@@ -76,6 +76,11 @@ impl SessionRow {
     /// Returns the authenticated user name, or `None` if there was no authentication.
     pub fn user(&self) -> Option<&[u8]> {
         self.ppp.as_ref().map(|ppp| ppp.user.as_slice()).filter(|user| !user.is_empty())
+    }
+
+    /// Whether the session is one of a customer's lines, or still has the marks of one.
+    pub fn is_line(&self) -> bool {
+        self.grant.multi_line.is_some() || self.marks != LineMarks::default()
     }
 
     /// Whether the session carries Ethernet frames instead of PPP.
@@ -189,12 +194,31 @@ impl Grant {
         })
     }
 
+    /// The IPv6 values of the login that the session does not have.
+    pub fn withheld(&self) -> &[Withheld] {
+        self.ipv6.as_ref().map_or(&[], |ipv6| &ipv6.withheld)
+    }
+
     /// Takes over the values that are set in `partial`.
     pub fn change(&mut self, partial: &Self) {
         self.merge(partial.encode_to_vec().as_slice()).expect("a message decodes its own encoding");
         // Equal settings must compare as equal, also in a table that cannot tell 0 from none.
         for seconds in [&mut self.session_timeout_s, &mut self.idle_timeout_s, &mut self.interim_interval_s] {
             seconds.take_if(|seconds| *seconds == 0);
+        }
+    }
+}
+
+impl WithheldCause {
+    /// The name in JSON.
+    pub const fn key(self) -> &'static str {
+        match self {
+            Self::Invalid => "invalid",
+            Self::Limit => "limit",
+            Self::UnknownPool => "unknown_pool",
+            Self::PoolExhausted => "pool_exhausted",
+            Self::InUse => "in_use",
+            Self::Mtu => "mtu",
         }
     }
 }

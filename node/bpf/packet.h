@@ -156,6 +156,9 @@ static __always_inline enum outcome check_ipv6(const struct ipv6hdr *ip, const v
 		port = *(const __be16 *)(upper + 2);
 		return port == bpf_htons(DHCPV6_CLIENT) || port == bpf_htons(DHCPV6_SERVER) ? SETUP : FAST;
 	}
+	/* DS-Lite and MAP-E carry all of a subscriber's IPv4 this way. */
+	if (ip->nexthdr == IPPROTO_IPIP)
+		return FAST;
 	if (ip->nexthdr != ICMPV6)
 		return INNER;
 	if ((const void *)(upper + 1) > end || (upper[0] >= ROUTER_SOLICITATION && upper[0] <= ICMPV6_REDIRECT))

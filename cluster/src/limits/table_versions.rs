@@ -10,6 +10,10 @@
 /// a field (`replica::next_release`). Such a build only serves to test upgrades, and is never released.
 pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 19 } else { 18 };
 
+/// The first version with [`crate::records::Ipv6Grant`]. DHCPv6 leases addresses only from this version on, because a
+/// member with an earlier release would refuse their renewal.
+pub const IPV6_VERSION: u32 = 18;
+
 /// The version of a table that has never been raised.
 pub const FIRST_VERSION: u32 = 1;
 

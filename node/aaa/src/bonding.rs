@@ -10,7 +10,11 @@ use holdfast_ppp::mppe::Mode;
 ///
 /// # Errors
 /// The reason to reject the login.
-pub fn check(config: &Config, profile: &SubscriberProfile, is_sequenced: bool) -> Result<(), BondObstacle> {
+pub(crate) fn check(
+    config: &Config,
+    profile: &SubscriberProfile,
+    is_sequenced: bool,
+) -> Result<(), BondObstacle> {
     let terms = AggregateTerms { policy: &profile.grant.service.policy, ..AggregateTerms::default() };
     match () {
         () if profile.line.bond.is_none() => Ok(()),

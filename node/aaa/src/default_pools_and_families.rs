@@ -1,6 +1,7 @@
 //! Applies the address families and default pools of `[login]` and `[[lac]]` to an accepted subscriber's profile.
 
 use holdfast_config::{AddressSpace, DefaultPools, PoolConfig};
+use holdfast_lns::rows::ipv6::PrefixKind;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
 use ipnet::IpNet;
 
@@ -19,9 +20,12 @@ pub enum NoAddressReason {
          Framed-IP-Address, or add a [[pool]] with this vrf"
     )]
     NoPoolInVrf,
-    /// The subscriber was assigned only address families that are disabled.
-    #[error("this subscriber has no address of a family that [login] ipv4 and ipv6 allow")]
-    NoFamily,
+    /// The subscriber has neither IPv4 nor IPv6.
+    #[error(
+        "this subscriber gets neither IPv4 nor IPv6; check [login] ipv4 and ipv6, the policy's ipv4, and that a \
+         subscriber without IPv4 (Framed-IP-Address 0.0.0.0) has an IPv6 prefix or pool"
+    )]
+    NeitherFamily,
 }
 
 /// Sets the default pools where the profile names none, and removes disabled address families. `lac` is the
@@ -29,7 +33,7 @@ pub enum NoAddressReason {
 ///
 /// # Errors
 /// The subscriber would have no address.
-pub fn apply_defaults<'c>(
+pub(crate) fn apply_defaults<'c>(
     space: impl Into<AddressSpace<'c>>,
     lac: &str,
     profile: &mut SubscriberProfile,
@@ -44,17 +48,22 @@ pub fn apply_defaults<'c>(
     // A missing prefix means "use the default" in a RADIUS reply, but `ipv6 = false` for a [[user]].
     let by_radius = !profile.grant.identity.server_group.is_empty();
     let choice = |named, has| PrefixPoolSelector { space, named, has, by_radius };
-    choice(named(|pools| &pools.link), |pool| !pool.ipv6.link.is_empty()).apply(&mut profile.link_prefix);
+    choice(named(|pools| &pools.link), |pool| !pool.ipv6.link.is_empty()).apply(PrefixKind::Link, profile);
     choice(named(|pools| &pools.delegated), |pool| !pool.ipv6.delegated.is_empty())
-        .apply(&mut profile.delegated_prefix);
+        .apply(PrefixKind::Delegated, profile);
     if !login.ipv6 {
-        (profile.link_prefix, profile.delegated_prefix) = (None, None);
+        (profile.prefixes, profile.withheld, profile.interface_id) = Default::default();
+        profile.grant.ipv6 = None;
         profile.routes.retain(|route| matches!(route.net, IpNet::V4(_)));
     }
-    if !login.ipv4 {
+    // Without any IPv4 pool, the product can only be IPv6.
+    let has_no_pool = space.ipv4_pools().next().is_none() && profile.has_ipv6();
+    let is_unassigned = profile.ipv4 == Some(AddressAssignment::Pool(None));
+    if !login.ipv4 || (is_unassigned && (profile.declines_ipv4 || has_no_pool)) {
         (profile.ipv4, profile.network) = (None, None);
         profile.routes.retain(|route| matches!(route.net, IpNet::V6(_)));
     }
+    let has_ipv6 = profile.has_ipv6();
     match &mut profile.ipv4 {
         Some(AddressAssignment::Pool(pool @ None)) => {
             *pool = named(|pools| &pools.ipv4);
@@ -66,9 +75,7 @@ pub fn apply_defaults<'c>(
                     .map_or(NoAddressReason::NoDefaultPool, |_| NoAddressReason::NoPoolInVrf));
             }
         }
-        None if profile.link_prefix.is_none() && profile.delegated_prefix.is_none() => {
-            return Err(NoAddressReason::NoFamily);
-        }
+        None if !has_ipv6 => return Err(NoAddressReason::NeitherFamily),
         Some(_) | None => {}
     }
     Ok(())
@@ -85,24 +92,23 @@ struct PrefixPoolSelector<'c> {
 }
 
 impl PrefixPoolSelector<'_> {
-    fn apply(self, assignment: &mut Option<PrefixAssignment>) {
+    fn apply(self, kind: PrefixKind, profile: &mut SubscriberProfile) {
         let Self { space, named, has, by_radius } = self;
-        let first = || space.pools().find(|pool| pool.default && has(pool));
-        let pool = match &*assignment {
+        let first = || space.pools().find(|pool| pool.default && has(pool)).map(|pool| pool.name.clone());
+        let pool = match profile.prefixes_of(kind).next() {
             // A VRF has no keys that name its default pools.
-            None if by_radius && space.vrf.is_some() => first().map(|pool| pool.name.clone()),
+            None if by_radius && space.vrf.is_some() => first(),
             None if by_radius => named,
-            Some(PrefixAssignment::Pool(None)) => named.or_else(|| first().map(|pool| pool.name.clone())),
+            Some(PrefixAssignment::Pool(None)) => named.or_else(first),
             // A [[user]] has one `pool` setting for both families, and that pool may be IPv4 only. Use the
-            // default prefix pool then.
-            Some(PrefixAssignment::Pool(Some(own)))
-                if !by_radius && named.is_some() && !space.pool(own).is_some_and(has) =>
-            {
+            // default prefix pool then, if there is one.
+            Some(PrefixAssignment::Pool(Some(own))) if !by_radius && !space.pool(own).is_some_and(has) => {
                 named
             }
             _ => return,
         };
-        *assignment = pool.map(|name| PrefixAssignment::Pool(Some(name)));
+        profile.prefixes.retain(|(own, _)| *own != kind);
+        profile.prefixes.extend(pool.map(|name| (kind, PrefixAssignment::Pool(Some(name)))));
     }
 }
 
@@ -168,10 +174,16 @@ mod tests {
 
     #[test]
     fn ipv6_comes_from_the_named_default_pool() {
-        let link = |login, profile| completed(login, "any", profile).expect("valid address").link_prefix;
-        let local = |link_prefix| SubscriberProfile {
+        let link = |login, profile| {
+            completed(login, "any", profile)
+                .expect("valid address")
+                .prefixes_of(PrefixKind::Link)
+                .next()
+                .cloned()
+        };
+        let local = |link: Option<_>| SubscriberProfile {
             ipv4: pool("homes"),
-            link_prefix,
+            prefixes: Vec::from_iter(link.map(|source| (PrefixKind::Link, source))),
             ..SubscriberProfile::default()
         };
         let of = |name: &str| Some(PrefixAssignment::Pool(Some(name.to_owned())));
@@ -180,6 +192,7 @@ mod tests {
         assert_eq!(link("", local(Some(PrefixAssignment::Pool(None)))), None);
         assert_eq!(link(named, by_radius(pool("homes"))), of("unpaid"));
         assert_eq!(link(named, local(of("homes"))), of("unpaid"));
+        assert_eq!(link("", local(of("homes"))), None, "an IPv4 pool asks for no prefix");
         assert_eq!(link(named, local(None)), None, "the user has ipv6 = false");
     }
 
@@ -187,15 +200,18 @@ mod tests {
     fn disabled_address_family_is_removed_from_the_profile() {
         let route = |net: &str| Route { net: net.parse().expect("a prefix"), metric: 1 };
         let both = || SubscriberProfile {
-            link_prefix: Some(PrefixAssignment::Fixed("2001:db8::/64".parse().expect("a prefix"))),
+            prefixes: vec![(
+                PrefixKind::Link,
+                PrefixAssignment::Fixed("2001:db8::/64".parse().expect("a prefix")),
+            )],
             routes: vec![route("192.0.2.0/28"), route("2001:db8:1::/48")],
             ..by_radius(pool("homes"))
         };
         let four = completed("ipv6 = false", "any", both()).expect("IPv4");
-        assert_eq!((four.link_prefix, four.routes), (None, vec![route("192.0.2.0/28")]));
+        assert_eq!((four.prefixes, four.routes), (vec![], vec![route("192.0.2.0/28")]));
         let six = completed("ipv4 = false", "any", both()).expect("IPv6");
         assert_eq!((six.ipv4, six.routes), (None, vec![route("2001:db8:1::/48")]));
         let none = completed("ipv4 = false", "any", by_radius(pool("homes")));
-        assert_eq!(none, Err(NoAddressReason::NoFamily));
+        assert_eq!(none, Err(NoAddressReason::NeitherFamily));
     }
 }

@@ -1,8 +1,11 @@
 //! Checks the fixed address, prefixes and routes of a subscriber's profile before they are assigned.
 
+use holdfast_cluster::limits::IPV6_VERSION;
+use holdfast_cluster::records::WithheldCause;
 use holdfast_config::AddressSpace;
 use holdfast_config::values::reserved_networks::{InfrastructureAddresses, ROUTES_MAX};
-use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, Route, SubscriberProfile};
+use holdfast_lns::rows::ipv6::{PrefixKind, is_address};
+use holdfast_lns::subscriber_profile::{AddressAssignment, Route, SubscriberProfile};
 use ipnet::{IpNet, Ipv4Net};
 
 /// The cluster-wide limit on subscribers' fixed networks outside the pools and `[login] fixed_blocks`. It
@@ -10,7 +13,10 @@ use ipnet::{IpNet, Ipv4Net};
 /// in the routers. At the limit, a login that needs another is rejected.
 pub const NON_POOL_NETWORKS_MAX: usize = 4 * holdfast_cluster::limits::SESSIONS_MAX;
 
-/// Why an address or route from RADIUS or the configuration cannot be assigned to a subscriber.
+/// A session has at most this many link prefixes, single addresses and delegated prefixes, each.
+const PREFIXES_PER_KIND_MAX: usize = 4;
+
+/// Why an IPv4 address or route from RADIUS or the configuration cannot be assigned to a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AssignmentError {
     /// An address, prefix or route is not allowed.
@@ -31,18 +37,51 @@ pub enum AssignmentError {
     Outside,
 }
 
-/// Checks a subscriber's fixed addresses and routes against the infrastructure addresses and the reserved
-/// ranges.
+/// Checks a subscriber's fixed addresses and routes against the infrastructure addresses, the reserved ranges and the
+/// limits. An IPv6 network that fails is withheld, so that the subscriber keeps IPv4.
 ///
 /// # Errors
-/// The profile has too many routes, or one of its networks is not allowed.
-pub fn check(profile: &SubscriberProfile, own: &InfrastructureAddresses) -> Result<(), AssignmentError> {
-    if profile.routes.len() > ROUTES_MAX {
-        return Err(AssignmentError::Routes(profile.routes.len()));
+/// The profile has too many IPv4 routes, or one of its IPv4 networks is not allowed.
+pub fn check(profile: &mut SubscriberProfile, own: &InfrastructureAddresses) -> Result<(), AssignmentError> {
+    let assigned = Vec::from_iter(profile.fixed_prefixes());
+    profile.withhold_networks(WithheldCause::Invalid, |net| {
+        own.forbids(&net.into())
+            .or_else(|| holdfast_config::unfit_prefix(net).filter(|_| assigned.contains(&net)))
+    });
+    while profile.routes.len() > ROUTES_MAX {
+        let last = profile.routes.iter().rposition(|route| route.net.addr().is_ipv6());
+        let net = profile.routes.remove(last.ok_or(AssignmentError::Routes(profile.routes.len()))?).net;
+        profile.withhold(WithheldCause::Limit, net, format!("a session has at most {ROUTES_MAX} routes"));
     }
     fixed(profile).try_for_each(|net| {
         own.forbids(&net).map_or(Ok(()), |why| Err(AssignmentError::Network { net, why }))
     })
+}
+
+/// Turns the fixed IPv6 networks for which a row has no place into routes. They then reach the subscriber, but the CPE
+/// does not learn of them.
+pub fn route_surplus(profile: &mut SubscriberProfile, table_version: u32) {
+    let mut counts = [0; 3];
+    let surplus = profile.prefixes.extract_if(.., |(kind, source)| {
+        let (class, limit) = match source.fixed() {
+            _ if table_version < IPV6_VERSION => (*kind as usize, 1),
+            Some(net) if is_address(&net) && *kind == PrefixKind::Link => (2, PREFIXES_PER_KIND_MAX),
+            Some(_) => (*kind as usize, PREFIXES_PER_KIND_MAX),
+            None => return false,
+        };
+        counts[class] += 1;
+        counts[class] > limit
+    });
+    for (_, source) in Vec::from_iter(surplus) {
+        profile.routes.extend(source.fixed().map(|net| Route { net: net.into(), metric: 0 }));
+        let detail = match table_version {
+            IPV6_VERSION.. => format!(
+                "it is only routed, because a CPE is told of at most {PREFIXES_PER_KIND_MAX} networks of a kind"
+            ),
+            _ => "a CPE is told of only one network of each kind until the upgrade is finalized".to_owned(),
+        };
+        profile.withhold(WithheldCause::Limit, source, detail);
+    }
 }
 
 /// The fixed address, prefixes and routes of a profile.
@@ -51,11 +90,7 @@ pub fn fixed(profile: &SubscriberProfile) -> impl Iterator<Item = IpNet> {
         Some(AddressAssignment::Fixed(address)) => Some(IpNet::V4(Ipv4Net::from(address))),
         Some(AddressAssignment::Pool(_)) | None => None,
     };
-    let prefixes = [&profile.link_prefix, &profile.delegated_prefix];
-    let prefixes = prefixes.into_iter().flatten().filter_map(|prefix| match prefix {
-        PrefixAssignment::Fixed(net) => Some(IpNet::V6(*net)),
-        PrefixAssignment::Pool(_) => None,
-    });
+    let prefixes = profile.fixed_prefixes().map(IpNet::V6);
     let routes = profile.routes.iter().map(|Route { net, .. }| *net);
     address.into_iter().chain(prefixes).chain(routes)
 }
@@ -105,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn routes_covering_own_or_reserved_addresses_are_rejected() {
+    fn route_that_covers_an_own_or_reserved_address_rejects_the_login_or_is_withheld() {
         for (net, why) in [
             ("192.0.2.0/24", "it contains 192.0.2.1, the anycast address"),
             ("192.0.2.1/32", "it is the anycast address"),
@@ -122,27 +157,34 @@ mod tests {
             ("fe80::/64", "it overlaps the link-local range"),
             ("ff02::/16", "it overlaps the multicast range"),
         ] {
-            let error = check(&with_route(net), &own()).expect_err(net);
-            assert_eq!(error.to_string(), format!("cannot assign {net} to the subscriber: {why}"));
+            let mut profile = with_route(net);
+            match check(&mut profile, &own()) {
+                Err(error) if !net.contains(':') => {
+                    assert_eq!(error.to_string(), format!("cannot assign {net} to the subscriber: {why}"))
+                }
+                result => {
+                    assert_eq!((result, profile.routes.len()), (Ok(()), 0), "{net}");
+                    assert_eq!([&profile.withheld[0].value, &profile.withheld[0].detail], [net, why]);
+                }
+            }
         }
         for net in ["192.0.2.2/32", "198.51.100.0/24", "10.0.0.0/8", "2001:db8:1::/48"] {
-            assert_eq!(check(&with_route(net), &own()), Ok(()), "{net}");
+            assert_eq!(check(&mut with_route(net), &own()), Ok(()), "{net}");
         }
     }
 
     #[test]
     fn fixed_addresses_prefixes_and_route_count_are_checked() {
-        let address = SubscriberProfile {
+        let mut address = SubscriberProfile {
             ipv4: Some(AddressAssignment::Fixed([192, 0, 2, 1].into())),
             ..SubscriberProfile::default()
         };
-        assert!(check(&address, &own()).is_err());
-        let prefix = PrefixAssignment::Fixed("2001:db8::/56".parse().expect("a prefix"));
-        let prefix = SubscriberProfile { delegated_prefix: Some(prefix), ..SubscriberProfile::default() };
-        assert!(check(&prefix, &own()).is_err());
+        assert!(check(&mut address, &own()).is_err());
         let routes = vec![with_route("198.51.100.0/24").routes[0]; ROUTES_MAX + 1];
-        let many = SubscriberProfile { routes, ..SubscriberProfile::default() };
-        assert_eq!(check(&many, &own()), Err(AssignmentError::Routes(ROUTES_MAX + 1)));
+        let mut many = SubscriberProfile { routes, ..SubscriberProfile::default() };
+        assert_eq!(check(&mut many, &own()), Err(AssignmentError::Routes(ROUTES_MAX + 1)));
+        many.routes[0] = with_route("2001:db8:1::/48").routes[0];
+        assert_eq!((check(&mut many, &own()), many.has_ipv6(), many.withheld.len()), (Ok(()), false, 1));
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //!
 //! * `local_users` authenticates the users in the configuration file, and `radius` is the RADIUS codec and
 //!   client.
-//! * `default_pools_and_families`, `policy` and `filter_names` complete an accepted subscriber's profile, and
-//!   `fixed_networks`, `vrf` and `bonding` check it.
+//! * `authorization` completes an accepted subscriber's profile with `policy`, `filter_names` and
+//!   `default_pools_and_families`, and checks it with `fixed_networks`, `vrf` and `bonding`.
 //! * `pool` allocates IPv4 addresses and `prefixes` IPv6 prefixes. `free_list` holds their free entries,
 //!   `hold_down` delays reuse, and `address_conflict` resolves conflicts.
 //! * `unverified` decides when a failed login gets a session, and when that session ends.
@@ -16,9 +16,10 @@
 pub mod accounting;
 pub mod address_conflict;
 mod attribute_counts;
-pub mod bonding;
+pub mod authorization;
+mod bonding;
 pub mod coa;
-pub mod default_pools_and_families;
+mod default_pools_and_families;
 pub mod filter_names;
 pub mod fixed_networks;
 mod free_list;

@@ -8,13 +8,13 @@ use std::collections::HashMap;
 
 use holdfast_cluster::records::Grant;
 use holdfast_config::{Config, Mppe, UserConfig, UserPrefixes};
+use holdfast_lns::rows::ipv6::PrefixKind;
 use holdfast_lns::rows::multi_line::LineSettings;
 use holdfast_lns::rows::vrf::VrfSettings;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, Route, SubscriberProfile};
 use holdfast_ppp::mppe::{Keys, Mode};
 use holdfast_ppp::{AuthRequest, Secret};
 use holdfast_telemetry::names;
-use ipnet::Ipv6Net;
 
 use super::address_conflict::UserNameMatcher;
 
@@ -155,8 +155,7 @@ impl LocalUsers {
         let profile = SubscriberProfile {
             user: user.name.clone(),
             ipv4: user.ipv4.then(|| user.assignment.clone()),
-            link_prefix: user.prefix(user.ipv6.link_prefix),
-            delegated_prefix: user.prefix(user.ipv6.delegated_prefix),
+            prefixes: user.prefixes(),
             interface_id: user.ipv6.interface_id,
             max_sessions: user.max_sessions,
             grant: Grant::of_policy(user.policy.clone().unwrap_or_default()),
@@ -197,10 +196,12 @@ pub fn check_session_limit(
 }
 
 impl LocalUser {
-    fn prefix(&self, fixed: Option<Ipv6Net>) -> Option<PrefixAssignment> {
+    fn prefixes(&self) -> Vec<(PrefixKind, PrefixAssignment)> {
         let pool = || PrefixAssignment::Pool(self.pool.clone());
-        let enabled = self.ipv6.enabled;
-        enabled.then(|| fixed.map_or_else(pool, PrefixAssignment::Fixed))
+        let both =
+            [(PrefixKind::Link, self.ipv6.link_prefix), (PrefixKind::Delegated, self.ipv6.delegated_prefix)];
+        let both = both.into_iter().filter(|_| self.ipv6.enabled);
+        both.map(|(kind, fixed)| (kind, fixed.map_or_else(pool, PrefixAssignment::Fixed))).collect()
     }
 }
 
@@ -294,17 +295,18 @@ mod tests {
             ipv6,
         };
         let both = of(ada(true, UserPrefixes::default()));
-        assert_eq!(both.link_prefix, Some(PrefixAssignment::Pool(None)));
-        assert!(both.ipv4.is_some() && both.delegated_prefix.is_some());
+        let kinds = [PrefixKind::Link, PrefixKind::Delegated];
+        assert_eq!(both.prefixes, kinds.map(|kind| (kind, PrefixAssignment::Pool(None))));
+        assert!(both.ipv4.is_some());
         let six = of(ada(false, UserPrefixes::default()));
-        assert!(six.ipv4.is_none() && six.link_prefix.is_some());
+        assert!(six.ipv4.is_none() && six.has_ipv6());
         let none = UserPrefixes { enabled: false, ..UserPrefixes::default() };
         let four = of(ada(true, none));
-        assert_eq!((four.link_prefix, four.delegated_prefix), (None, None));
+        assert_eq!(four.prefixes, []);
         let prefix = "2001:db8:7::/56".parse().expect("a prefix");
         let fixed = UserPrefixes { delegated_prefix: Some(prefix), ..UserPrefixes::default() };
         let fixed = of(ada(true, fixed));
-        assert_eq!(fixed.delegated_prefix, Some(PrefixAssignment::Fixed(prefix)));
+        assert_eq!(fixed.prefixes[1], (PrefixKind::Delegated, PrefixAssignment::Fixed(prefix)));
     }
 
     #[test]

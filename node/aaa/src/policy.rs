@@ -5,10 +5,12 @@ pub mod new_rates;
 pub mod sources;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use holdfast_cluster::records::{Grant, Service};
 use holdfast_config::radius_attributes::Direction;
 use holdfast_config::{Config, FilterConfig, PolicyConfig};
+use holdfast_lns::ipv6::cpe_options::CpeOptions;
 use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
 use holdfast_lns::rows::multi_line::LineSettings;
 use holdfast_lns::session_change::SessionSettingsChange;
@@ -20,6 +22,8 @@ use super::filter_names::FilterScope;
 #[derive(Debug, Default)]
 pub struct Policies {
     by_name: HashMap<String, PolicyConfig>,
+    /// The options of the policies that have some.
+    cpe_options: HashMap<String, Arc<CpeOptions>>,
     filters: HashSet<String>,
     vrfs: HashSet<String>,
     /// The policy that replaces an unknown name. With `None`, such a login is rejected.
@@ -51,6 +55,10 @@ impl Policies {
         let named = |policy: &PolicyConfig| (policy.name.clone(), policy.clone());
         Self {
             by_name: policies.iter().map(named).collect(),
+            cpe_options: policies
+                .iter()
+                .filter_map(|it| Some((it.name.clone(), it.cpe_options()?.into())))
+                .collect(),
             filters: filters.iter().map(|filter| filter.name.clone()).collect(),
             fallback: fallback.map(str::to_owned),
             default: None,
@@ -85,6 +93,16 @@ impl Policies {
     pub fn named_in(&self, change: &SessionSettingsChange) -> impl Iterator<Item = &PolicyConfig> {
         let names = change.policy.iter().chain(&change.policy_down).chain(change.filters.iter().flatten());
         names.filter_map(|name| self.by_name.get(self.resolve(name)?.0))
+    }
+
+    /// The options for a session's CPE: those of its present policy, or else those that it has logged in with. A CoA-Request
+    /// that throttles a DS-Lite customer thus leaves the AFTR's name in place.
+    pub fn cpe_options(&self, grant: &Grant) -> Option<&Arc<CpeOptions>> {
+        let of_login = grant.ipv6.as_ref().map(|ipv6| ipv6.policy.as_str());
+        [grant.service.policy.as_str()]
+            .into_iter()
+            .chain(of_login)
+            .find_map(|name| self.cpe_options.get(name))
     }
 
     /// Whether this is the name of a `[[vrf]]` or of the default VRF.
@@ -280,6 +298,11 @@ fn apply_policy(profile: &mut SubscriberProfile, policy: &PolicyConfig, directio
         *own = own.or(rate.to_row().filter(|_| direction != Some(other)));
     }
     apply_multi_line(&mut profile.line, policy);
+    profile.declines_ipv4 |= !policy.ipv4;
+    if policy.cpe_options().is_some() && profile.grant.ipv6.as_ref().is_none_or(|ipv6| ipv6.policy.is_empty())
+    {
+        profile.grant.ipv6.get_or_insert_default().policy.clone_from(&policy.name);
+    }
     for (own, timeout) in [
         (&mut profile.grant.session_timeout_s, policy.session_timeout),
         (&mut profile.grant.idle_timeout_s, policy.idle_timeout),
@@ -314,6 +337,10 @@ mod tests {
             line_overhead: None,
             weight: 1,
             rate_mode: Default::default(),
+            ipv4: true,
+            aftr_name: None,
+            nat64_prefix: None,
+            dhcpv6_options: Vec::new(),
         };
         let filter = |name: &str| FilterConfig {
             name: name.to_owned(),

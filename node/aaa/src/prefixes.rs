@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use compact_str::CompactString;
 use holdfast_api::PrefixPoolStatus;
-use holdfast_config::{LINK_LENGTH, PoolConfig, UserConfig};
-use holdfast_dataplane::split_map::PartitionedHashMap;
+use holdfast_config::{PoolConfig, UserConfig};
 use holdfast_dataplane::vrf::VrfId;
+use holdfast_lns::rows::ipv6::{LINK_LENGTH, PrefixKind, is_address};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::SessionIds;
 use ipnet::Ipv6Net;
@@ -28,20 +28,6 @@ mod free_prefixes;
 mod hold_down_restore;
 mod overlap_and_refusals;
 
-pub use hold_down_restore::prefixes_of_row;
-
-/// The purpose of an IPv6 prefix.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum PrefixKind {
-    /// The /64 of the PPP link.
-    Link,
-    /// The prefix delegated to the subscriber's networks.
-    Delegated,
-}
-
-/// A session's link prefix and delegated prefix, in this order.
-pub type SessionPrefixes = [Option<Ipv6Net>; 2];
-
 /// One VRF's IPv6 prefix pools and prefix assignments.
 #[derive(Debug, Default)]
 pub struct PrefixAllocator {
@@ -52,7 +38,8 @@ pub struct PrefixAllocator {
     /// The prefixes that no pool assigns: the static ones of local users, and those with one of these addresses.
     fixed: BTreeMap<Ipv6Net, String>,
     held: BTreeMap<Ipv6Net, PrefixOwner>,
-    of_session: PartitionedHashMap<SessionIds, SessionPrefixes>,
+    /// The keys of `held`, by their holder.
+    of_session: BTreeSet<(SessionIds, Ipv6Net)>,
     /// The prefixes in `held` that are only reserved, oldest first.
     reservations: BTreeSet<(Duration, Ipv6Net)>,
     released: BTreeMap<Ipv6Net, ReleasedPrefix>,
@@ -215,18 +202,17 @@ impl PrefixAllocator {
     }
 
     /// Allocates a prefix from the named pool, or else from the first pool with prefixes of this kind. A
-    /// session that already has one keeps it. A new prefix stays reserved until the table confirms it or
-    /// [`Self::abandon`] is called.
+    /// session that already has one keeps it, unless its login has `assigned` that one already. A new prefix stays
+    /// reserved until the table confirms it or [`Self::abandon`] is called.
     ///
     /// Returns `None` if no pool is named and no pool has such prefixes.
     pub fn reserve(
         &mut self,
         now: Duration,
-        session: SessionIds,
-        user: &str,
-        purpose: PrefixKind,
-        pool: Option<&str>,
+        (session, user): (SessionIds, &str),
+        (purpose, pool): (PrefixKind, Option<&str>),
         request: AllocationRequest<'_>,
+        assigned: &[Ipv6Net],
     ) -> Result<Option<Ipv6Net>, PrefixError> {
         self.expire_reservations(now);
         let fits = |prefix_pool: &PrefixPool| {
@@ -235,7 +221,8 @@ impl PrefixAllocator {
         let Some(at) = self.pools.iter().position(fits) else {
             return pool.map_or(Ok(None), |name| Err(PrefixError::NoPool(name.to_owned())));
         };
-        if let Some(own) = self.current_prefix(session, user, purpose) {
+        let kept = self.current_prefixes(session, user, purpose).filter(|own| !assigned.contains(own));
+        if let Some(own) = kept.min_by_key(|own| !self.pools[at].can_assign(*own)) {
             return Ok(Some(own));
         }
         let picked = self
@@ -257,11 +244,25 @@ impl PrefixAllocator {
         Ok(Some(prefix))
     }
 
-    /// Returns the prefix that the session already has for this user, unless it is a static prefix.
-    fn current_prefix(&self, session: SessionIds, user: &str, purpose: PrefixKind) -> Option<Ipv6Net> {
-        let prefix = self.of_session.get(&session)?[purpose as usize]?;
-        let own = self.users.matches(&self.held.get(&prefix)?.user, user);
-        (own && !self.fixed.contains_key(&prefix)).then_some(prefix)
+    /// Returns the prefixes that the session already has for this user, except static prefixes and single addresses.
+    fn current_prefixes(
+        &self,
+        session: SessionIds,
+        user: &str,
+        purpose: PrefixKind,
+    ) -> impl Iterator<Item = Ipv6Net> {
+        self.prefixes_of(session).filter(move |prefix| {
+            let holder = &self.held[prefix];
+            holder.purpose == purpose
+                && self.users.matches(&holder.user, user)
+                && !self.fixed.contains_key(prefix)
+                && !is_address(prefix)
+        })
+    }
+
+    fn prefixes_of(&self, session: SessionIds) -> impl Iterator<Item = Ipv6Net> {
+        let from_first = self.of_session.range((session, Ipv6Net::default())..);
+        from_first.take_while(move |(holder, _)| *holder == session).map(|(_, prefix)| *prefix)
     }
 
     /// Reserves a fixed prefix, and returns the session that the login displaces. `displaced` is the session
@@ -313,15 +314,12 @@ impl PrefixAllocator {
         index: u64,
         session: SessionIds,
         user: &str,
-        had: SessionPrefixes,
-        has: SessionPrefixes,
+        had: &[(PrefixKind, Ipv6Net)],
+        has: &[(PrefixKind, Ipv6Net)],
     ) {
-        let removed = had.into_iter().flatten().filter(|prefix| !has.contains(&Some(*prefix)));
-        let within_another = |prefix: &Ipv6Net| {
-            let mut had = had.iter().flatten();
-            had.any(|other| other != prefix && other.contains(prefix))
-        };
-        for prefix in removed.collect::<Vec<_>>() {
+        let within_another =
+            |prefix: &Ipv6Net| had.iter().any(|(_, other)| other != prefix && other.contains(prefix));
+        for &(_, prefix) in had.iter().filter(|(_, old)| has.iter().all(|(_, new)| new != old)) {
             let ours = |holder: &&PrefixOwner| holder.session == session && holder.reserved.is_none();
             if let Some(holder) = self.held.get(&prefix).filter(ours) {
                 let free_at = (now + HOLD_DOWN_TIME).max(self.hold_down.not_before);
@@ -333,21 +331,25 @@ impl PrefixAllocator {
                 self.free(prefix, rest);
             }
         }
-        for (purpose, prefix) in [PrefixKind::Link, PrefixKind::Delegated].into_iter().zip(has) {
-            if let Some(prefix) = prefix {
-                self.hold_down.end(prefix);
-                let holder = PrefixOwner { user: user.into(), session, purpose, reserved: None };
-                self.hold(prefix, holder);
-            }
+        for &(purpose, prefix) in has {
+            self.hold_down.end(prefix);
+            self.hold(prefix, PrefixOwner { user: user.into(), session, purpose, reserved: None });
+        }
+    }
+
+    /// Cancels the reservations from an earlier login of the session that its present login has not `assigned`.
+    pub fn cancel_others(&mut self, session: SessionIds, assigned: &[Ipv6Net]) {
+        for (prefix, rest) in
+            self.reserved_for(session).into_iter().filter(|(prefix, _)| !assigned.contains(prefix))
+        {
+            self.free(prefix, rest);
         }
     }
 
     /// Cancels the reservations of a failed session, without starting a hold-down.
     pub fn abandon(&mut self, session: SessionIds) {
         self.refused.remove(&session);
-        for (prefix, rest) in self.reserved_for(session) {
-            self.free(prefix, rest);
-        }
+        self.cancel_others(session, &[]);
     }
 
     /// Cancels a session's reservations after the table rejected them at log index `index`, and starts a full
@@ -365,9 +367,8 @@ impl PrefixAllocator {
     }
 
     fn reserved_for(&self, session: SessionIds) -> Vec<(Ipv6Net, HoldDown)> {
-        let pair = self.of_session.get(&session).copied().unwrap_or_default();
         let reserved = |prefix: Ipv6Net| Some((prefix, self.held.get(&prefix)?.reservation()?.1));
-        pair.into_iter().flatten().filter_map(reserved).collect()
+        self.prefixes_of(session).filter_map(reserved).collect()
     }
 
     /// Returns the usage of each prefix pool, for `holdfast status`.
@@ -413,12 +414,6 @@ impl PrefixAllocator {
         prefix: Ipv6Net,
     ) {
         let rest = self.released.get(&prefix).map_or_else(HoldDown::default, |released| released.rest);
-        let earlier = self.of_session.get(&session).and_then(|pair| pair[purpose as usize]);
-        if let Some(earlier) = earlier.filter(|earlier| *earlier != prefix)
-            && let Some((_, rest)) = self.held.get(&earlier).and_then(PrefixOwner::reservation)
-        {
-            self.free(earlier, rest);
-        }
         let holder =
             PrefixOwner { user: user.into(), session, purpose, reserved: Some(Box::new((now, rest))) };
         self.hold(prefix, holder);
@@ -437,17 +432,11 @@ impl PrefixAllocator {
         if let Some(ReleasedPrefix { user, .. }) = released {
             self.forget_last(&user, prefix);
         }
-        let (session, purpose) = (holder.session, holder.purpose);
-        self.of_session.entry(session).or_default()[purpose as usize] = Some(prefix);
-        let Some(before) = self.held.insert(prefix, holder) else {
-            return;
-        };
-        if let Some((since, _)) = before.reservation() {
-            self.reservations.remove(&(since, prefix));
+        let session = holder.session;
+        if let Some(before) = self.held.insert(prefix, holder) {
+            self.forget_holder(&before, prefix);
         }
-        if (before.session, before.purpose) != (session, purpose) {
-            self.remove_from_session(&before, prefix);
-        }
+        self.of_session.insert((session, prefix));
     }
 
     /// Removes a prefix's assignment. A dynamic prefix returns to its pool with this hold-down.
@@ -455,10 +444,7 @@ impl PrefixAllocator {
         let Some(holder) = self.held.remove(&prefix) else {
             return;
         };
-        if let Some((since, _)) = holder.reservation() {
-            self.reservations.remove(&(since, prefix));
-        }
-        self.remove_from_session(&holder, prefix);
+        self.forget_holder(&holder, prefix);
         let PrefixOwner { user, purpose, .. } = holder;
         let fixed = self.fixed.contains_key(&prefix);
         if let Some(pool) = self.pool_of(prefix).filter(|_| !fixed) {
@@ -468,18 +454,11 @@ impl PrefixAllocator {
         }
     }
 
-    /// Removes the prefix from the entry of the holder's session.
-    fn remove_from_session(&mut self, holder: &PrefixOwner, prefix: Ipv6Net) {
-        let Some(pair) = self.of_session.get_mut(&holder.session) else {
-            return;
-        };
-        let has = &mut pair[holder.purpose as usize];
-        if *has == Some(prefix) {
-            *has = None;
+    fn forget_holder(&mut self, holder: &PrefixOwner, prefix: Ipv6Net) {
+        if let Some((since, _)) = holder.reservation() {
+            self.reservations.remove(&(since, prefix));
         }
-        if *pair == SessionPrefixes::default() {
-            self.of_session.remove(&holder.session);
-        }
+        self.of_session.remove(&(holder.session, prefix));
     }
 
     fn remember_last(&mut self, purpose: PrefixKind, user: &str, prefix: Ipv6Net) {

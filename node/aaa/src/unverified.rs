@@ -8,6 +8,7 @@ pub use availability::{OUTAGE_AFTER, RadiusAvailability};
 use holdfast_cluster::records::Grant;
 use holdfast_cluster::records::Unverified;
 use holdfast_config::{Config, LacConfig};
+use holdfast_lns::rows::ipv6::PrefixKind;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
 use holdfast_ppp::{AuthRequest, Credential};
 pub use recovery::{Recovery, UnconfirmedStops};
@@ -41,8 +42,10 @@ pub fn profile(config: &Config, lac: &LacConfig, mark: Unverified) -> Option<Sub
     let needs_timeout = !mark.is_outage() && policy.session_timeout.is_zero();
     Some(SubscriberProfile {
         ipv4: source(pool.prefixes.is_empty()).map(AddressAssignment::Pool),
-        link_prefix: source(pool.ipv6.link.is_empty()).map(PrefixAssignment::Pool),
-        delegated_prefix: source(pool.ipv6.delegated.is_empty()).map(PrefixAssignment::Pool),
+        prefixes: [(PrefixKind::Link, &pool.ipv6.link), (PrefixKind::Delegated, &pool.ipv6.delegated)]
+            .into_iter()
+            .filter_map(|(kind, nets)| Some((kind, PrefixAssignment::Pool(source(nets.is_empty())?))))
+            .collect(),
         grant: Grant {
             session_timeout_s: needs_timeout.then_some(REJECTED_TIMEOUT_S),
             unverified: Some(Box::new(mark)),

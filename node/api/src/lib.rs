@@ -14,6 +14,7 @@ mod configuration;
 mod customer_line;
 mod finalization;
 pub mod frontend;
+mod ipv6_diagnosis;
 mod line_quality;
 pub mod listener;
 mod operator_actions;
@@ -38,10 +39,6 @@ mod unverified;
 mod vrf;
 mod why_report;
 
-#[cfg(test)]
-#[path = "../../dataplane/samples/mod.rs"]
-pub mod samples;
-
 pub use address_history::{HolderReport, Tenure};
 pub use aggregate::{AggregateStatus, AggregateUse, SessionAggregate};
 pub use audited_subscribers::ShowsSubscribers;
@@ -53,6 +50,7 @@ pub use configuration::{
 };
 pub use customer_line::{BondState, CustomerLine, LineRole};
 pub use finalization::{Finalized, PendingFinalization};
+pub use ipv6_diagnosis::{Ipv6Diagnosis, WithheldValue};
 pub use line_quality::{
     EchoQuirk, FaultParty, LacInfo, LineQuality, LineSymptom, LineVerdict, Measurement, QualityQueryTarget,
     SeriesReport, Trouble, WorstLine,

@@ -83,6 +83,7 @@ codes! {
     FilterMissing => "filter_missing", "The node's configuration lacks a filter that sessions use.";
     MassRedial => "mass_redial", "More calls arrive than can be set up, and wait for their turn.";
     PoolNearlyFull => "pool_nearly_full", "At least 95 % of a pool's addresses or prefixes are in use.";
+    Ipv6Withheld => "ipv6_withheld", "Sessions lack an IPv6 address, prefix or route of their login, because a pool is exhausted or the value cannot be applied.";
     MemberNotAdded => "member_not_added", "A configured node is not a member.";
     MemberNotVoter => "member_not_voter", "A member is not a voter yet.";
     MemberNotConfigured => "member_not_configured", "A member is missing from the configuration.";

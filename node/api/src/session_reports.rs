@@ -123,10 +123,19 @@ pub struct SessionInfo {
     pub user: String,
     /// IPv4 address of the subscriber; null until IPCP is open.
     pub address: Option<String>,
-    /// IPv6 prefix of the PPP link; null until IPV6CP is open, or if there is none.
+    /// IPv6 prefix of the PPP link, or a single address as a /128; null until IPV6CP is open, or if there is none.
     pub link_prefix: Option<String>,
     /// IPv6 prefix delegated to the subscriber; null until IPV6CP is open, or if there is none.
     pub delegated_prefix: Option<String>,
+    /// The link's prefixes and single addresses after `link_prefix`. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub further_link_prefixes: Vec<String>,
+    /// The delegated prefixes after `delegated_prefix`. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub further_delegated_prefixes: Vec<String>,
+    /// The IPv6 addresses that DHCPv6 leases to the subscriber on request. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ipv6_addresses: Vec<String>,
     /// `wait_connect`, `negotiating`, `open`, or `forwarded` (switched to another LNS).
     pub state: String,
     /// Calling Number AVP; empty if the LAC sent none.

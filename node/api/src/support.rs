@@ -10,7 +10,6 @@ mod trace_ip;
 mod trace_l2tp;
 mod trace_ppp;
 mod tracer;
-pub mod walled_garden;
 
 pub use drop_times::SessionDropSamples;
 pub use realm_filter::RealmFilter;

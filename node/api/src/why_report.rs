@@ -120,6 +120,8 @@ pub struct Diagnosis {
     pub ipsec_to_next_lns: Option<super::TunnelIpsec>,
     /// True if the session is online with IPv6 only, although it has an IPv4 address.
     pub is_ipcp_down: bool,
+    /// What the CPE has asked for in IPv6, what it is offered, and what was withheld.
+    pub ipv6: super::Ipv6Diagnosis,
     /// Names of the session's filters that have a captive portal.
     pub portals: Vec<String>,
     /// Names of the session's filters that deny all traffic that they do not explicitly permit.
@@ -204,6 +206,8 @@ pub struct PastCall {
     pub link_prefix: Option<String>,
     /// IPv6 prefix delegated to the subscriber; null if there was none.
     pub delegated_prefix: Option<String>,
+    /// IPv6 address of the subscriber for DHCPv6; null if there was none.
+    pub ipv6_address: Option<String>,
     /// Bytes received from the subscriber, as known when the call ended.
     pub rx_octets: u64,
     /// Bytes sent to the subscriber, as known when the call ended.

@@ -55,7 +55,7 @@ pub use sections::history::HistoryConfig;
 pub use sections::http::HttpConfig;
 pub use sections::ipsec::LacIpsec;
 pub(crate) use sections::ipsec::{IpsecConfig, PeerIpsec};
-pub use sections::ipv6_prefixes::{LINK_LENGTH, PrefixPoolConfig, UserPrefixes};
+pub use sections::ipv6_prefixes::{PrefixPoolConfig, UserPrefixes, unfit_prefix};
 pub use sections::l2tp::L2tpConfig;
 pub use sections::lac::LacConfig;
 pub use sections::login::{DefaultPools, Duplicate, LoginConfig, NetmaskRoutes};

@@ -3,6 +3,7 @@
 //! `holdfast check` and a reload refuse a configuration that can serve no subscriber. A starting node only logs
 //! a warning, because the other members may depend on its vote and its copy of the session table.
 
+mod blocked_dns;
 mod covered_servers;
 
 use std::collections::HashSet;
@@ -45,6 +46,7 @@ impl Config {
         warnings.extend(self.coa_without_listener());
         warnings.extend(self.control_characters_in_secrets());
         warnings.extend(covered_servers::warnings(self));
+        warnings.extend(blocked_dns::warnings(self));
         warnings.extend(self.too_many_sessions());
         warnings.extend(super::sections::forward::warnings(self));
         warnings.extend(super::sections::unverified::warnings(self));
@@ -57,7 +59,9 @@ impl Config {
     pub fn no_dns(&self) -> Option<String> {
         let has_ipv4 =
             self.ipv4_pools().next().is_some() || self.users.iter().any(|user| user.address.is_some());
-        let has_ipv6_only = !has_ipv4 || self.users.iter().any(|user| !user.ipv4);
+        let has_ipv6_only = !has_ipv4
+            || self.users.iter().any(|user| !user.ipv4)
+            || self.policies.iter().any(|policy| !policy.ipv4);
         let (key, problem, example) = if has_ipv4 && self.ppp.dns.is_empty() {
             ("dns", "subscribers get no DNS server for IPv4", "192.0.2.53")
         } else if has_ipv6_only && self.ppp.dns6.is_empty() {

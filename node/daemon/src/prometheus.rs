@@ -11,6 +11,7 @@ use holdfast_aaa::radius::client::{Health, ServerState};
 use holdfast_api::{PoolStatus, PrefixPoolStatus};
 use holdfast_cluster::Table;
 use holdfast_cluster::records::TunnelState;
+use holdfast_cluster::records::WithheldCause;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_members::config_consistency::MemberMismatch;
@@ -55,6 +56,7 @@ pub(crate) async fn render(shared: &NodeHandles, process: &ProcessState, is_read
     cluster_sessions(&mut out, shared);
     waiting_calls(&mut out, shared);
     unverified_sessions(&mut out, shared);
+    ipv6_withheld(&mut out, shared);
     pools(&mut out, shared);
     vrfs(&mut out, shared);
     sites(&mut out, shared);
@@ -201,6 +203,16 @@ fn unverified_sessions(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     for (name, count) in ["outage", "rejected"].into_iter().zip(shared.directory.unverified().counts()) {
         let help = "Unverified sessions in the cluster, from an outage of RADIUS or from rejected logins.";
         out.gauge("unverified_sessions", help, &[("reason", name)], count);
+    }
+}
+
+fn ipv6_withheld(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
+    let groups = shared.directory.withheld().groups();
+    for cause in (0..).map_while(|number| WithheldCause::try_from(number).ok()) {
+        let count: usize =
+            groups.iter().filter(|group| group.cause == cause).map(|group| group.sessions).sum();
+        let help = "Sessions in the cluster that lack an IPv6 address, prefix or route of their login.";
+        out.gauge("ipv6_withheld_sessions", help, &[("reason", cause.key())], count);
     }
 }
 

@@ -7,6 +7,7 @@ pub(super) mod diagnosis;
 pub(super) mod fast_path;
 mod gone_lacs;
 pub(super) mod ipsec;
+mod ipv6;
 pub(crate) mod local_diagnosis;
 pub(crate) mod problems;
 pub(super) mod pseudowires;

@@ -24,6 +24,7 @@ pub mod packet_fields;
 mod parser;
 pub mod portal;
 pub mod rule;
+pub mod walled_garden;
 
 /// Maximum length in bytes of the reply to a denied packet.
 pub const MAX_ANSWER: usize = MAX_ERROR;

@@ -2,6 +2,9 @@
 
 use super::source::SourceLocation;
 
+/// The note for a DNS search list.
+pub(crate) const NO_SEARCH_LIST: &str = "subscribers get no DNS search list until you add dhcpv6_options = [\"24 domain NAME\"] to their [[policy]]";
+
 /// The maximum length of an option's name in a note, in bytes.
 const NAME_BYTES_MAX: usize = 60;
 /// The maximum number of option names in one note. The note still lists all line numbers.

@@ -31,6 +31,7 @@ impl ReusedPrefix {
                 link_prefix: None,
                 delegated_prefix: None,
                 routes: Vec::new(),
+                ipv6: None,
                 ..row.grant.clone()
             },
             ..row.clone()

@@ -6,30 +6,35 @@
 //!   timer ------------------------------------------------------------> ra    --> frame
 //! ```
 //!
-//! All message contents (prefixes, DNS servers, interface identifiers) come from the session's row, so
-//! another node continues seamlessly after a failover. The only local state is the advertisement schedule.
+//! All message contents come from the session's row and its policy, so another node gives the same replies after a
+//! failover. The only local state is the advertisement schedule, and what the CPE has asked for.
 
 mod counter;
+pub mod cpe_options;
 pub mod dhcp6;
 mod packet;
 pub(crate) mod ra;
+mod requests;
 mod site_prefix_request;
 
 use std::net::Ipv6Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::records::{PppRow, Prefix, SessionRow};
+use holdfast_cluster::records::{Grant, PppRow, SessionRow};
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp::{Seed, frame};
-use ipnet::Ipv6Net;
 
+use self::cpe_options::{CpeOptions, DhcpOption, DomainName};
 use self::dhcp6::Duid;
 use self::packet::ReceivedPacket;
 use self::ra::{Advertisement, AdvertisementTimer};
 use super::entropy::SeededRng;
 use super::rows;
+use super::rows::ipv6::{LINK_LENGTH, PrefixKind, of_kind};
 
 pub use counter::Ipv6Counter;
+pub use requests::{CpeRequests, DhcpProgress};
 pub(crate) use site_prefix_request::PrefixDelegationClient;
 
 /// The minimum MTU of an IPv6 link, in bytes (RFC 8200 §5).
@@ -43,6 +48,35 @@ const DNS_SERVERS_MAX: usize = 8;
 pub(crate) struct Ipv6Services {
     schedule: AdvertisementTimer,
     carried: u16,
+    pub offer: Ipv6Offer,
+    pub requests: CpeRequests,
+}
+
+/// What a session is offered beside the values in its row.
+#[derive(Clone, Debug, Default)]
+pub struct Ipv6Offer {
+    /// Whether every member would renew the lease of an address.
+    pub leases_addresses: bool,
+    /// The options of the session's policy.
+    pub options: Option<Arc<CpeOptions>>,
+}
+
+impl Ipv6Offer {
+    /// The addresses that DHCPv6 leases to the session.
+    pub fn addresses(&self, row: &SessionRow) -> Vec<Ipv6Addr> {
+        rows::ipv6::addresses(row).filter(|_| self.leases_addresses).collect()
+    }
+
+    /// The session's DS-Lite tunnel endpoint.
+    pub fn aftr_name(&self, grant: &Grant) -> Option<DomainName> {
+        let own = grant.ipv6.as_ref().and_then(|ipv6| ipv6.aftr_name.parse().ok());
+        own.or_else(|| self.options.as_ref()?.aftr_name.clone())
+    }
+
+    /// The DHCPv6 options that the session gets on request, except the DNS servers.
+    pub fn dhcp_options(&self, grant: &Grant) -> Vec<DhcpOption> {
+        self.options.as_deref().unwrap_or(&CpeOptions::default()).dhcp_options(self.aftr_name(grant).as_ref())
+    }
 }
 
 /// The result of handling a packet or timeout.
@@ -57,12 +91,17 @@ pub(crate) struct Ipv6Output {
 impl Ipv6Services {
     /// Starts the services on a link whose IPV6CP has just opened.
     pub(crate) fn begin(now: Duration, seed: impl Into<Seed>) -> Self {
-        Self { schedule: AdvertisementTimer::begin(now, SeededRng::new(seed)), carried: u16::MAX }
+        Self::new(AdvertisementTimer::begin(now, SeededRng::new(seed)), DhcpProgress::Silent)
     }
 
     /// Resumes the services after a restart or failover, on a link whose IPV6CP was already open.
     pub(crate) fn go_on(now: Duration, seed: impl Into<Seed>) -> Self {
-        Self { schedule: AdvertisementTimer::go_on(now, SeededRng::new(seed)), carried: u16::MAX }
+        Self::new(AdvertisementTimer::go_on(now, SeededRng::new(seed)), DhcpProgress::Unknown)
+    }
+
+    fn new(schedule: AdvertisementTimer, dhcp: DhcpProgress) -> Self {
+        let requests = CpeRequests { ipv6: true, dhcp, ..CpeRequests::default() };
+        Self { schedule, carried: u16::MAX, offer: Ipv6Offer::default(), requests }
     }
 
     /// Sets the size in bytes of the largest packet that this node can send to the subscriber.
@@ -88,11 +127,13 @@ impl Ipv6Services {
             Some(ReceivedPacket::Dhcp { from, message }) => {
                 let server = dhcp6::Server {
                     duid,
-                    delegated: to_ipv6_net(row.grant.delegated_prefix.as_ref()),
-                    link: to_ipv6_net(row.grant.link_prefix.as_ref()),
+                    addresses: &self.offer.addresses(row),
+                    delegated: &Vec::from_iter(of_kind(&row.grant, PrefixKind::Delegated)),
+                    links: &Vec::from_iter(of_kind(&row.grant, PrefixKind::Link)),
                     dns: &dns_servers(row),
+                    options: &self.offer.dhcp_options(&row.grant),
                 };
-                match dhcp6::build_reply(&server, message) {
+                match dhcp6::build_reply(&server, message, &mut self.requests) {
                     Ok(reply) => Ipv6Output {
                         frame: Some(frame(&packet::dhcp_to_client(link_local_address(row), from, &reply))),
                         count: Some(Ipv6Counter::Dhcp6Answered),
@@ -110,10 +151,14 @@ impl Ipv6Services {
             return Ipv6Output::default();
         }
         let dns = dns_servers(row);
+        let managed = row.grant.delegated_prefix.is_some() || !self.offer.addresses(row).is_empty();
+        let links = of_kind(&row.grant, PrefixKind::Link);
         let advertisement = Advertisement {
-            prefix: to_ipv6_net(row.grant.link_prefix.as_ref()),
+            prefixes: links.filter(|link| link.prefix_len() == LINK_LENGTH).collect(),
+            nat64_prefix: self.offer.options.as_ref().and_then(|options| options.nat64_prefix),
             mtu: link_mtu(row, self.carried),
-            other: !dns.is_empty() || row.grant.delegated_prefix.is_some(),
+            managed,
+            other: managed || !dns.is_empty() || !self.offer.dhcp_options(&row.grant).is_empty(),
             dns,
         };
         let to = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
@@ -156,13 +201,6 @@ fn dns_servers(row: &SessionRow) -> Vec<Ipv6Addr> {
     let address = |octets: &Vec<u8>| <[u8; 16]>::try_from(octets.as_slice()).ok();
     let all = row.grant.dns6.iter().filter_map(address).map(Ipv6Addr::from);
     all.take(DNS_SERVERS_MAX).collect()
-}
-
-/// Converts a stored prefix to an IPv6 network.
-pub fn to_ipv6_net(prefix: Option<&Prefix>) -> Option<Ipv6Net> {
-    let prefix = prefix?;
-    let address = <[u8; 16]>::try_from(prefix.address.as_slice()).ok()?;
-    Ipv6Net::new(address.into(), u8::try_from(prefix.length).ok()?).ok()
 }
 
 fn frame(packet: &[u8]) -> Vec<u8> {

@@ -4,6 +4,7 @@ pub mod ethernet;
 pub mod expiry;
 pub mod grant_row;
 pub mod ipsec;
+pub mod ipv6;
 pub mod mppe;
 pub mod multi_line;
 pub mod quota;

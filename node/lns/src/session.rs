@@ -23,7 +23,7 @@ use holdfast_protocol::message::Proxy;
 use super::entropy::SeededRng;
 use super::hold_down_transfer::ReusedPrefix;
 use super::ipv6::dhcp6::Duid;
-use super::ipv6::{self, Ipv6Services, PrefixDelegationClient};
+use super::ipv6::{self, Ipv6Offer, Ipv6Services, PrefixDelegationClient};
 use super::rows::mppe::{self, KeyDesyncDetector};
 use super::rows::{grant_row, terminating};
 use super::session_change::SessionSettingsChange;
@@ -110,6 +110,8 @@ pub struct Session {
     /// The DHCPv6 client of a site-to-site link that requests a prefix, while IPV6CP is open.
     delegation: Option<Box<PrefixDelegationClient>>,
     duid: Duid,
+    /// Whether the peer has sent an IPV6CP frame to this instance.
+    wants_ipv6: bool,
     /// The largest packet in bytes that this node can send to the subscriber. See [`Session::set_carried`].
     max_packet: u16,
     entropy: SeededRng,
@@ -180,6 +182,7 @@ impl Session {
             ipv6: None,
             delegation: None,
             duid: Duid::default(),
+            wants_ipv6: false,
             max_packet: u16::MAX,
             probed: false,
             name: name.unwrap_or_default(),
@@ -219,6 +222,14 @@ impl Session {
     /// the MRU. Call it before each input, because routes change.
     pub fn set_carried(&mut self, octets: u16) {
         self.max_packet = octets;
+    }
+
+    /// Sets what Router Advertisements and DHCPv6 offer beside the row's values. Call it before each input, because
+    /// policies and the table's version change.
+    pub fn set_ipv6_offer(&mut self, offer: impl FnOnce(&SessionRow) -> Ipv6Offer) {
+        if let Some(services) = &mut self.ipv6 {
+            services.offer = offer(&self.row);
+        }
     }
 
     /// Applies reloaded PPP settings.
@@ -261,6 +272,7 @@ impl Session {
             self.commands.push_back(Command::RenewalHeld);
             return;
         }
+        self.wants_ipv6 |= parsed.is_some_and(|parsed| parsed.protocol == protocol::IPV6CP);
         if is_terminate_request(frame) {
             self.note_terminate_text(parsed.map_or(&[], |frame| frame.information));
             self.announce_ending(Cause::Terminated(Direction::Peer));

@@ -6,13 +6,14 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use holdfast_cluster::records::Grant;
+use holdfast_cluster::records::{Grant, Withheld, WithheldCause};
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_ppp::mppe::{Keys, Mode};
 use holdfast_protocol::Secret;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::dialling::endpoint::LnsAddressOrHostname;
+use crate::rows::ipv6::PrefixKind;
 
 /// The addresses, routes, limits and accounting settings authorized for a subscriber.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,10 +27,12 @@ pub struct SubscriberProfile {
     pub policy_down: String,
     /// The source of the IPv4 address, or `None` for no IPv4.
     pub ipv4: Option<AddressAssignment>,
-    /// The prefix announced on the link, if any.
-    pub link_prefix: Option<PrefixAssignment>,
-    /// The prefix delegated by DHCPv6, if any.
-    pub delegated_prefix: Option<PrefixAssignment>,
+    /// The sources of the IPv6 prefixes and single addresses.
+    pub prefixes: Vec<(PrefixKind, PrefixAssignment)>,
+    /// The IPv6 values that cannot be applied.
+    pub withheld: Vec<Withheld>,
+    /// Whether a policy has `ipv4 = false`.
+    pub declines_ipv4: bool,
     /// The subscriber's interface identifier (RFC 5072). With `None`, the subscriber chooses it.
     pub interface_id: Option<[u8; 8]>,
     /// Networks behind the subscriber.
@@ -64,6 +67,47 @@ impl SubscriberProfile {
     /// The ID of the granted VRF.
     pub fn vrf_id(&self) -> VrfId {
         self.grant.vrf.as_deref().map_or(VrfId::DEFAULT, crate::rows::vrf::id)
+    }
+
+    /// The sources of the IPv6 networks of one kind.
+    pub fn prefixes_of(&self, kind: PrefixKind) -> impl Iterator<Item = &PrefixAssignment> {
+        self.prefixes.iter().filter(move |(own, _)| *own == kind).map(|(_, source)| source)
+    }
+
+    /// The IPv6 prefixes and single addresses that do not come from a pool.
+    pub fn fixed_prefixes(&self) -> impl Iterator<Item = Ipv6Net> {
+        self.prefixes.iter().filter_map(|(_, source)| source.fixed())
+    }
+
+    /// Whether the profile routes an IPv6 network to the subscriber.
+    pub fn has_ipv6_routes(&self) -> bool {
+        self.routes.iter().any(|route| route.net.addr().is_ipv6())
+    }
+
+    /// Whether the profile assigns or routes an IPv6 network.
+    pub fn has_ipv6(&self) -> bool {
+        !self.prefixes.is_empty() || self.has_ipv6_routes()
+    }
+
+    /// Records an IPv6 value that the session does not get.
+    pub fn withhold(&mut self, cause: WithheldCause, value: impl ToString, detail: impl Into<String>) {
+        self.withheld.push(Withheld { cause: cause.into(), value: value.to_string(), detail: detail.into() });
+    }
+
+    /// Removes and records each fixed IPv6 prefix and route against which there is an `objection`.
+    pub fn withhold_networks(
+        &mut self,
+        cause: WithheldCause,
+        mut objection: impl FnMut(Ipv6Net) -> Option<String>,
+    ) {
+        let mut removed = Vec::new();
+        let mut stays = |net| objection(net).map(|detail| removed.push((net, detail))).is_none();
+        self.prefixes.retain(|(_, source)| source.fixed().is_none_or(&mut stays));
+        self.routes.retain(|route| match route.net {
+            IpNet::V4(_) => true,
+            IpNet::V6(net) => stays(net),
+        });
+        removed.into_iter().for_each(|(net, detail)| self.withhold(cause, net, detail));
     }
 }
 
@@ -116,6 +160,26 @@ pub enum PrefixAssignment {
     Fixed(Ipv6Net),
     /// A free prefix from the named pool, or from the first pool that has such prefixes.
     Pool(Option<String>),
+}
+
+impl PrefixAssignment {
+    /// The static prefix, if this is one.
+    pub fn fixed(&self) -> Option<Ipv6Net> {
+        match self {
+            Self::Fixed(net) => Some(*net),
+            Self::Pool(_) => None,
+        }
+    }
+}
+
+/// The network, or the pool's name.
+impl std::fmt::Display for PrefixAssignment {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Fixed(net) => net.fmt(f),
+            Self::Pool(name) => f.write_str(name.as_deref().unwrap_or_default()),
+        }
+    }
 }
 
 /// A network behind the subscriber.

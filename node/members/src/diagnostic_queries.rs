@@ -72,6 +72,13 @@ pub struct SessionDiagnostics {
     pub ipsec: Option<IpsecState>,
     #[prost(message, optional, tag = "10")]
     pub ipsec_to_next_lns: Option<IpsecState>,
+    /// See [`holdfast_api::Ipv6Diagnosis`].
+    #[prost(string, repeated, tag = "22")]
+    pub asked_for: Vec<String>,
+    #[prost(string, tag = "23")]
+    pub dhcpv6: String,
+    #[prost(uint32, optional, tag = "24")]
+    pub unrequested_option: Option<u32>,
     /// Set by any member that does not serve the session.
     #[prost(message, optional, tag = "11")]
     pub unserved: Option<UnservedSessionReport>,

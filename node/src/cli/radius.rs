@@ -323,6 +323,10 @@ fn settings(session: &GrantedSettings) -> Vec<(&'static str, String)> {
         ("IPv4", session.ipv4.clone()),
         ("IPv6 link", session.link_prefix.clone()),
         ("IPv6 delegated", session.delegated_prefix.clone()),
+        ("routes", session.routes.join(", ")),
+        ("AFTR", session.aftr_name.clone()),
+        ("NAT64 prefix", session.nat64_prefix.clone()),
+        ("DHCPv6 options", Vec::from_iter(session.dhcpv6_options.iter().map(u16::to_string)).join(", ")),
         ("VRF", session.vrf.clone()),
         ("policy", session.policy.clone()),
         (
@@ -339,5 +343,6 @@ fn settings(session: &GrantedSettings) -> Vec<(&'static str, String)> {
         ("filters", session.filters.join(", ")),
     ];
     settings.extend(session.filter_rules.iter().map(|rule| ("filter rule", rule.clone())));
+    settings.extend(session.withheld.iter().map(|text| ("withheld", text.clone())));
     settings
 }

@@ -15,3 +15,4 @@ pub(crate) mod undecodable;
 pub mod unverified;
 pub(super) mod users;
 pub mod vrfs;
+pub mod withheld;

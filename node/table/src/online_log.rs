@@ -1,7 +1,7 @@
 //! Logs that a subscriber has come online. The call history logs the end of the session.
 
-use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::SessionRow;
+use holdfast_lns::rows::ipv6;
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::logging::EscapedText;
 use ipnet::Ipv6Net;
@@ -19,7 +19,7 @@ pub fn log_online_as(tunnel: TunnelId, lac: &[u8], row: &SessionRow, unverified:
     let Some(ppp) = &row.ppp else { return };
     let shown = |net: Option<Ipv6Net>| net.map_or_else(String::new, |net| net.to_string());
     let address = row.grant.ipv4_address().map_or_else(String::new, |address| address.to_string());
-    let [link, delegated] = prefixes_of_row(row).map(shown);
+    let [link, delegated] = ipv6::first_prefixes(&row.grant).map(shown);
     tracing::info!(
         target: LOG_TARGET,
         %tunnel,

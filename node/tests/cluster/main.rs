@@ -11,6 +11,7 @@ mod aggregate;
 mod changes;
 mod coa;
 mod fixture;
+mod ipv6;
 mod line_quality;
 mod line_rate;
 mod login;

@@ -226,7 +226,7 @@ fn access_reply(request: &Packet, user: &[u8]) -> Builder {
             reply.text(attribute::CLASS, class);
         } else if let Some(name) = part.strip_prefix("name=") {
             reply.text(attribute::USER_NAME, name);
-        } else if ["holdfast:", "ip:", "lcp:"].iter().any(|protocol| part.starts_with(protocol)) {
+        } else if ["holdfast:", "ip:", "ipv6:", "lcp:"].iter().any(|protocol| part.starts_with(protocol)) {
             reply.vendor(9, 1, part.as_bytes());
         } else if let Ok(prefix) = part.parse::<ipnet::Ipv6Net>() {
             let kind = match prefix.prefix_len() {

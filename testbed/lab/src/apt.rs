@@ -23,7 +23,7 @@ const OPENSSL_LEGACY: &str = "openssl-provider-legacy";
 const UNPACK: &str = r#"set -o pipefail; dpkg-deb --fsys-tarfile "$0" |
     tar -x --keep-directory-symlink -C "$1" --exclude=./usr/share/{man,locale} "${@:2}""#;
 /// What a guest does not need.
-const NOT_IN_GUESTS: &[&str] = &["--exclude=./usr/share/doc", "--exclude=./usr/lib/systemd"];
+const NOT_IN_GUESTS: &[&str] = &["--exclude=./usr/share/doc", "--exclude=./usr/lib/systemd/system"];
 
 /// The Debian release from which packages come. Another release than the host's gets package lists in the
 /// cache, so the host's sources stay as they are.

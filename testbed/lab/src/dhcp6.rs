@@ -1,4 +1,4 @@
-//! Runs a real DHCPv6 client in a guest (virtual machine), and reads the guest's IPv6 addresses.
+//! Runs real DHCPv6 clients in a guest (virtual machine), and reads the guest's IPv6 addresses.
 
 use std::net::Ipv6Addr;
 use std::time::Duration;
@@ -7,9 +7,22 @@ use holdfast_host::{Error, Result};
 
 use super::guest::Guest;
 
-/// dhcp6c configuration that assigns a /64 of the delegated prefix to eth0.
-const DHCP6C: &str = "interface ppp0 { send ia-pd 0; request domain-name-servers; script \"/share/dhcp6c.sh\"; };\n\
+/// dhcp6c configuration that asks for an address, and assigns a /64 of the delegated prefix to eth0.
+const DHCP6C: &str = "interface ppp0 { send ia-na 0; send ia-pd 0; request domain-name-servers; script \"/share/dhcp6c.sh\"; };\n\
+                      id-assoc na 0 { };\n\
                       id-assoc pd 0 { prefix-interface eth0 { sla-id 1; sla-len 8; }; };\n";
+
+/// Starts systemd-networkd with the settings of its manual for a router. Without udev, it needs a read-only /sys.
+/// libfaketime lets a test advance its clock.
+const START_NETWORKD: &str = r#"set -e
+echo systemd-network:x:998:998::/:/bin/false >>/etc/passwd; echo systemd-network:x:998: >>/etc/group
+echo 0123456789abcdef0123456789abcdef >/etc/machine-id; mount -o remount,ro /sys
+mkdir -p /run/systemd/network /run/systemd/netif; chown systemd-network /run/systemd/netif; cd /run/systemd/network
+printf '[Match]\nName=ppp0\n[Network]\nDHCP=ipv6\nIPv6AcceptRA=yes\nKeepConfiguration=yes\n' >wan.network
+printf '[Match]\nName=eth0\n[Network]\nDHCPPrefixDelegation=yes\nIPv6AcceptRA=no\nKeepConfiguration=yes\n' >lan.network
+echo +0 >/run/clock; chmod -R a+rX /run/clock /run/systemd /etc/machine-id
+LD_PRELOAD=$(echo /usr/lib/*/faketime/libfaketime.so.1) FAKETIME_TIMESTAMP_FILE=/run/clock FAKETIME_NO_CACHE=1 \
+SYSTEMD_LOG_LEVEL=debug SYSTEMD_LOG_TARGET=console /lib/systemd/systemd-networkd >>/share/dhcp6c.log 2>&1 &"#;
 
 /// dhcp6c's hook script. It reports the DNS servers to the host over the serial line; see `realclient/init`.
 const SCRIPT: &str = "#!/bin/sh\necho \"dhcp6 told $new_domain_name_servers\" >/dev/ttyS0\n";
@@ -17,11 +30,20 @@ const SCRIPT: &str = "#!/bin/sh\necho \"dhcp6 told $new_domain_name_servers\" >/
 /// How long to wait for dhcp6c to get a reply and report the DNS servers through [`SCRIPT`].
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Waits for a global IPv6 address on a guest's interface and returns it.
+/// Waits for an IPv6 address in a /64 on a guest's interface, and returns it.
 pub fn global_address(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
+    address_with_length(guest, interface, 64)
+}
+
+/// Waits for an address from DHCPv6 on a guest's interface, and returns it.
+pub fn leased_address(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
+    address_with_length(guest, interface, 128)
+}
+
+fn address_with_length(guest: &Guest, interface: &str, length: u8) -> Result<Ipv6Addr> {
     let text = guest.check(&format!(
-        "for i in $(seq 150); do\n\
-         found=$(ip -6 addr show dev {interface} scope global | grep -v tentative | sed -n 's/.*inet6 \\([^/]*\\).*/\\1/p')\n\
+        "for i in $(seq 300); do\n\
+         found=$(ip -6 addr show dev {interface} scope global | grep -v tentative | sed -n 's/.*inet6 \\([^/]*\\).{length} .*/\\1/p')\n\
          [ \"$found\" ] && {{ echo $found; exit 0; }}; sleep 0.1; done\n\
          ip -6 addr >&2; ip -6 route >&2; cat /share/dhcp6c.log >&2; exit 1"
     ))?;
@@ -29,7 +51,13 @@ pub fn global_address(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
     first.parse().map_err(|_| Error::unmet(format!("{text:?} is not an IPv6 address")))
 }
 
-/// Starts the client, which puts an address of a delegated prefix on eth0.
+/// Starts systemd-networkd, which does the same as [`start_dhcp6c`], and logs to the same file. It needs
+/// [`crate::image::Image::prepare_for_routers`].
+pub fn start_networkd(guest: &Guest) -> Result<()> {
+    guest.check(START_NETWORKD).map(drop)
+}
+
+/// Starts the client, which puts its address on ppp0, and an address of a delegated prefix on eth0.
 pub fn start_dhcp6c(guest: &Guest) -> Result<()> {
     guest.write("dhcp6c.conf", DHCP6C)?;
     guest.write("dhcp6c.sh", SCRIPT)?;

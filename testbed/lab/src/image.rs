@@ -34,6 +34,8 @@ const IPSEC_PACKAGES: &[&str] = &[
     "libreswan",
     "libnss3-tools",
 ];
+/// Additional packages of the image for IPv6 routers.
+const ROUTER_PACKAGES: &[&str] = &["dhcpcd-base", "iproute2", "libfaketime", "systemd"];
 const KERNEL_PACKAGE: &str = "user-mode-linux";
 /// Programs that the tests run. The root file system must contain all their libraries.
 const PROGRAMS: &[&str] =
@@ -79,6 +81,11 @@ impl Image {
     /// Returns an image that also has strongSwan, Libreswan, and iproute2's `ip` instead of busybox's.
     pub fn prepare_for_ipsec() -> Result<Self> {
         Self::prepare_with("ipsec", IPSEC_PACKAGES)
+    }
+
+    /// Returns an image that also has systemd-networkd, dhcpcd, and iproute2's `ip` instead of busybox's.
+    pub fn prepare_for_routers() -> Result<Self> {
+        Self::prepare_with("router", ROUTER_PACKAGES)
     }
 
     fn prepare_with(name: &str, more_packages: &[&str]) -> Result<Self> {

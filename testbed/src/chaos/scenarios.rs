@@ -614,8 +614,8 @@ pub(crate) const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "ipv6",
-        about: "kill -9 the owner of a real client's session; the client then renews its delegated prefix, \
-                and rebinds it after a second kill",
+        about: "kill -9 the owner of a real client's session; the client then renews its IPv6 address and \
+                prefix, and rebinds them after a second kill",
         needs: LabRequirement::Radius,
         play: ipv6::renew_and_rebind,
     },

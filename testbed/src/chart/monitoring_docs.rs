@@ -21,7 +21,7 @@ const LABELS: &[(&[&str], &str)] = &[
     (&["filter_denied_"], "direction, filter"),
     (&["filter_"], "filter"),
     (&["finalization_waiting"], "feature"),
-    (&["calls_waiting", "hindered", "lacking", "unverified_sessions"], "reason"),
+    (&["calls_waiting", "hindered", "ipv6_withheld_sessions", "lacking", "unverified_sessions"], "reason"),
     (&["lac_bytes_", "lac_packets_", "lac_rate_"], "direction, lac"),
     (&["lac_", "sessions", "tunnels"], "lac"),
     (&["limit"], "limit, unit"),

@@ -2,6 +2,7 @@
 //! daemon.
 
 mod authentication;
+mod ds_lite;
 mod fast_path;
 mod host_protection;
 mod ipv6;
@@ -42,7 +43,7 @@ const TESTS: &[LabTest] = &[
         guests: 1,
         run: sites::to_xl2tpd,
     },
-    LabTest { name: "IPv6: prefix delegation", guests: 1, run: ipv6::delegated },
+    LabTest { name: "IPv6: an address and a prefix by DHCPv6", guests: 1, run: ipv6::delegated },
     LabTest { name: "kill -9 and restart", guests: 1, run: restart::kill },
 ];
 
@@ -93,6 +94,7 @@ const CI_TESTS: &[LabTest] = &[
     LabTest { name: "MRU 1492, large pings", guests: 1, run: traffic::mru_1492 },
     LabTest { name: "four clients at once", guests: 4, run: traffic::four_clients },
     LabTest { name: "IPv6: RA-learned address, ping both ways", guests: 1, run: ipv6::advertised },
+    LabTest { name: "IPv6: DS-Lite, and tshark decodes the options", guests: 2, run: ds_lite::carries_ipv4 },
     LabTest { name: "IPv6 alone", guests: 1, run: ipv6::ipv6_only },
     LabTest {
         name: "IPv6: requested by the client but not configured",

@@ -7,6 +7,7 @@ use holdfast_cluster::Refusal;
 use holdfast_cluster::records::{AccountingKind, Prefix};
 use holdfast_lns::entropy::SeededRng;
 use holdfast_lns::hold_down_transfer::ReusedPrefix;
+use holdfast_lns::rows::ipv6::PrefixKind;
 use holdfast_lns::session::AuthorizedLogin;
 use holdfast_protocol::SessionId;
 
@@ -136,8 +137,8 @@ fn recently_released_address_is_refused_and_the_refusal_names_the_new_user() {
 fn link_prefix_inside_the_delegated_prefix_is_not_a_conflict() {
     let mut world = World::new(1);
     world.records.insert(user(1), |grant| {
-        grant.link_prefix = Some("2001:db8:5:1::/64".parse().expect("a prefix"));
-        grant.delegated_prefix = Some("2001:db8:5::/56".parse().expect("a prefix"));
+        let both = [(PrefixKind::Link, "2001:db8:5:1::/64"), (PrefixKind::Delegated, "2001:db8:5::/56")];
+        grant.prefixes = both.map(|(kind, net)| (kind, net.parse().expect("a prefix"))).into();
     });
     world.add_lac(0x1001, 1);
     world.run_for(seconds(10));

@@ -86,3 +86,18 @@ fn stored_rows_are_valid_and_survive_the_finalization() {
         assert_eq!(decoded::rows(&restore.finish().expect("the snapshot is complete")), before, "{name}");
     }
 }
+
+/// No recording has these fields.
+#[test]
+fn ipv6_values_of_version_18_keep_their_field_numbers() {
+    use holdfast_cluster::records::{Grant, WithheldCause};
+    use prost::Message;
+
+    let stored =
+        b"\xa2\x01\x18\x0a\x02\x10\x40\x12\x02\x10\x38\x1a\x01a\x22\x01p\x2a\x08\x08\x04\x12\x01v\x1a\x01d";
+    let ipv6 = Grant::decode(&stored[..]).expect("a grant").ipv6.expect("IPv6 values");
+    assert_eq!((ipv6.further_links[0].length, ipv6.further_delegated[0].length), (64, 56));
+    assert_eq!((&*ipv6.aftr_name, &*ipv6.policy), ("a", "p"));
+    let withheld = &ipv6.withheld[0];
+    assert_eq!((withheld.cause(), &*withheld.value, &*withheld.detail), (WithheldCause::InUse, "v", "d"));
+}

@@ -4,15 +4,13 @@
 //! packets of both address families. Every node builds the same bytes from the same row: Event-Timestamp gives the time
 //! of the event, and Acct-Delay-Time, which would change with each attempt, is not sent.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use holdfast_cluster::records::{
-    AccountingKind, Grant, NextLnsRow, PppRow, Prefix, SessionRow, SocketAddress, Traffic,
-};
+use holdfast_cluster::records::{AccountingKind, NextLnsRow, PppRow, SessionRow, SocketAddress, Traffic};
 use holdfast_config::radius_attributes::dictionary::{Code, TUNNEL_TYPE_L2TP, attribute, vendor};
+use holdfast_lns::rows::ipv6::{self, PrefixKind};
 use holdfast_lns::rows::session_kind::SessionKind;
-use ipnet::Ipv6Net;
 
 use super::sender::Request;
 use crate::radius::request::{
@@ -141,7 +139,7 @@ fn write_session(
     }
     session_attributes(packet, &nas.identity, facts);
     if let Some(ppp) = &facts.row.ppp {
-        write_subscriber(packet, ppp, &facts.row.grant, SessionKind::of(facts.row).next_lns());
+        write_subscriber(packet, ppp, facts.row);
     }
 }
 
@@ -156,7 +154,8 @@ fn write_next_lns(packet: &mut Builder, next_lns: &NextLnsRow) {
         .tagged_octets(attribute::TUNNEL_ASSIGNMENT_ID, TAG, next_lns.name.as_bytes());
 }
 
-fn write_subscriber(packet: &mut Builder, ppp: &PppRow, grant: &Grant, next_lns: Option<&NextLnsRow>) {
+fn write_subscriber(packet: &mut Builder, ppp: &PppRow, row: &SessionRow) {
+    let (grant, next_lns) = (&row.grant, SessionKind::of(row).next_lns());
     if let Some(next_lns) = next_lns {
         write_next_lns(packet, next_lns);
     }
@@ -186,13 +185,15 @@ fn write_subscriber(packet: &mut Builder, ppp: &PppRow, grant: &Grant, next_lns:
     if let Some(ipv6cp) = ipv6cp {
         packet.octets(attribute::FRAMED_INTERFACE_ID, &ipv6cp.peer);
     }
-    for (kind, prefix) in [
-        (attribute::FRAMED_IPV6_PREFIX, &grant.link_prefix),
-        (attribute::DELEGATED_IPV6_PREFIX, &grant.delegated_prefix),
-    ] {
-        if let Some(prefix) = prefix.as_ref().and_then(ipv6_net) {
-            packet.prefix(kind, prefix);
+    for (kind, prefix) in ipv6::prefixes(grant) {
+        match kind {
+            PrefixKind::Link if ipv6::is_address(&prefix) => {}
+            PrefixKind::Link => _ = packet.prefix(attribute::FRAMED_IPV6_PREFIX, prefix),
+            PrefixKind::Delegated => _ = packet.prefix(attribute::DELEGATED_IPV6_PREFIX, prefix),
         }
+    }
+    for address in ipv6::addresses(row) {
+        packet.ipv6(attribute::FRAMED_IPV6_ADDRESS, address);
     }
 }
 
@@ -211,13 +212,6 @@ pub(super) fn write_usage(packet: &mut Builder, traffic: Option<&Traffic>, laste
 
 fn endpoint(address: &Option<SocketAddress>) -> Option<std::net::SocketAddr> {
     address.as_ref()?.to_std()
-}
-
-fn ipv6_net(prefix: &Prefix) -> Option<Ipv6Net> {
-    match prefix.ip()? {
-        IpAddr::V6(address) => Ipv6Net::new(address, u8::try_from(prefix.length).ok()?).ok(),
-        IpAddr::V4(_) => None,
-    }
 }
 
 pub(super) fn seconds(seconds: u64) -> u32 {

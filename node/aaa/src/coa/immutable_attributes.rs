@@ -4,7 +4,7 @@
 
 use std::net::Ipv4Addr;
 
-use holdfast_cluster::records::{Prefix, SessionRow};
+use holdfast_cluster::records::SessionRow;
 use holdfast_config::radius_attributes::dictionary::{
     FRAMED_PROTOCOL_PPP, NAS_PORT_TYPE_VIRTUAL, attribute, service_type,
 };
@@ -12,9 +12,10 @@ use holdfast_config::radius_attributes::{
     Action, AddressingAttribute as Kind, MppeAttribute, REPEATABLE_IN_COA, SessionAttribute,
 };
 use holdfast_config::{AddressSpace, PoolConfig};
+use holdfast_lns::rows;
+use holdfast_lns::rows::ipv6::{self, PrefixKind};
 use holdfast_lns::rows::{grant_row, mppe};
-use holdfast_lns::subscriber_profile::{PrefixAssignment, Route, SubscriberProfile};
-use holdfast_lns::{ipv6, rows};
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, Route, SubscriberProfile};
 use ipnet::{Ipv4Net, Ipv6Net};
 
 use crate::radius::attribute_results::{AttributeResult, Outcome};
@@ -108,8 +109,12 @@ impl CurrentSession<'_> {
             Action::Network(Kind::Netmask) => {
                 a.ipv4().map_or(AttributeComparison::Different, |mask| self.compare_netmask(mask))
             }
-            Action::Network(kind) => AddressAttributeReader::profile_from_attribute(item, kind)
-                .map_or(AttributeComparison::Different, |wanted| self.compare_network(&wanted)),
+            Action::Network(kind) => match AddressAttributeReader::profile_from_attribute(item, kind) {
+                wanted if self.is_withheld(item, wanted.as_ref()) => AttributeComparison::NoEffect,
+                wanted => {
+                    wanted.map_or(AttributeComparison::Different, |wanted| self.compare_network(&wanted))
+                }
+            },
             Action::Mppe(MppeAttribute::Policy) => {
                 same_if(number == Some(ALLOWED) || (number == Some(REQUIRED) && has_mppe))
             }
@@ -185,20 +190,20 @@ impl CurrentSession<'_> {
     /// attribute.
     fn compare_network(&self, wanted: &SubscriberProfile) -> AttributeComparison {
         let (grant, servers) = (&self.row.grant, rows::dns_servers(self.row));
-        let has_ipv6 = wanted.link_prefix.is_some()
-            || wanted.delegated_prefix.is_some()
-            || wanted.routes.iter().any(|route| route.net.addr().is_ipv6());
-        if has_ipv6 && !self.space.config.login.ipv6 {
+        if wanted.has_ipv6() && !self.space.config.login.ipv6 {
             return AttributeComparison::NoEffect;
         }
         same_if(
-            wanted.routes.iter().all(|route| self.has_route(route))
+            !matches!(wanted.ipv4, Some(AddressAssignment::Fixed(address)) if Some(address) != self.address())
+                && wanted.routes.iter().all(|route| self.has_route(route))
                 && wanted.dns.iter().all(|server| servers.contains(&(*server).into()))
                 && wanted.dns6.iter().all(|server| servers.contains(&(*server).into()))
-                && self.has_prefix(&wanted.link_prefix, &grant.link_prefix, |pool| &pool.ipv6.link)
-                && self.has_prefix(&wanted.delegated_prefix, &grant.delegated_prefix, |pool| {
-                    &pool.ipv6.delegated
-                })
+                && wanted.prefixes.iter().all(|(kind, source)| self.has_prefix(*kind, source))
+                && wanted
+                    .grant
+                    .ipv6
+                    .iter()
+                    .all(|it| grant.ipv6.as_ref().is_some_and(|own| own.aftr_name == it.aftr_name))
                 && wanted.interface_id.is_none_or(|id| {
                     self.row.ppp.iter().flat_map(|ppp| &ppp.ipv6cp).all(|ncp| ncp.peer == id)
                 })
@@ -214,32 +219,37 @@ impl CurrentSession<'_> {
             .any(|own| own.network == grant_row::prefix(route.net) && own.metric == route.metric)
     }
 
-    fn has_prefix(
-        &self,
-        wanted: &Option<PrefixAssignment>,
-        own: &Option<Prefix>,
-        of_pool: fn(&PoolConfig) -> &[Ipv6Net],
-    ) -> bool {
-        match (wanted, ipv6::to_ipv6_net(own.as_ref())) {
-            (None, _) => true,
-            (Some(_), None) => false,
-            (Some(PrefixAssignment::Fixed(net)), Some(own)) => *net == own,
-            (Some(PrefixAssignment::Pool(name)), Some(own)) => {
-                let holder =
-                    self.space.pools().find(|pool| of_pool(pool).iter().any(|net| net.contains(&own)));
-                match holder {
-                    Some(pool) => name.as_ref() == Some(&pool.name),
-                    // A fixed prefix takes precedence over a pool name.
-                    None => self.request.attributes().any(|a| a.prefix().is_ok_and(|net| own.contains(&net))),
-                }
-            }
-        }
+    fn has_prefix(&self, kind: PrefixKind, wanted: &PrefixAssignment) -> bool {
+        let holder = |own: &Ipv6Net| {
+            let contains = |nets: &[Ipv6Net]| nets.iter().any(|net| net.contains(own));
+            self.space.pools().find(|pool| contains(&pool.ipv6.link) || contains(&pool.ipv6.delegated))
+        };
+        ipv6::of_kind(&self.row.grant, kind).any(|own| match (wanted, holder(&own)) {
+            (PrefixAssignment::Fixed(net), _) => *net == own,
+            (PrefixAssignment::Pool(name), Some(pool)) => name.as_ref() == Some(&pool.name),
+            // A fixed prefix or address takes precedence over a pool name.
+            (PrefixAssignment::Pool(_), None) => self.request.attributes().any(|a| {
+                a.prefix().is_ok_and(|net| own.contains(&net))
+                    || a.ipv6().is_ok_and(|address| own.contains(&address))
+            }),
+        })
+    }
+
+    /// Whether the login had this value too, and the session is without it. A billing system that repeats the plan must
+    /// still be able to change the rate.
+    fn is_withheld(&self, item: &ClassifiedAttribute<'_>, wanted: Option<&SubscriberProfile>) -> bool {
+        let networks = wanted.into_iter().flat_map(|wanted| {
+            let routes = wanted.routes.iter().map(|route| route.net.to_string());
+            wanted.prefixes.iter().map(|(_, source)| source.to_string()).chain(routes)
+        });
+        let value = networks.chain([item.name.to_string()]).next();
+        self.row.grant.withheld().iter().any(|withheld| Some(&withheld.value) == value.as_ref())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::records::{self, Grant};
+    use holdfast_cluster::records::{self, Grant, Prefix};
     use holdfast_config::Config;
     use std::path::Path;
 

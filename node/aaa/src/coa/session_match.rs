@@ -4,9 +4,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use holdfast_cluster::records::{Prefix, SessionRow};
-use holdfast_config::LINK_LENGTH;
 use holdfast_config::radius_attributes::dictionary::attribute;
-use holdfast_lns::rows::grant_row;
+use holdfast_lns::rows::ipv6::{self, PrefixKind};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use ipnet::Ipv6Net;
 
@@ -32,8 +31,10 @@ enum SessionCriterion {
     MultiSessionId,
     ChargeableUser(Vec<u8>),
     InterfaceId(Vec<u8>),
-    LinkPrefix(Prefix),
-    DelegatedPrefix(Prefix),
+    Ipv6Address(Ipv6Addr),
+    Ipv6Prefix(PrefixKind, Ipv6Net),
+    /// A network of the Access-Accept, which the session may have only as a route, or not at all.
+    RepeatedIpv6(Ipv6Net),
 }
 
 /// The criteria by which a request identifies its sessions.
@@ -57,12 +58,9 @@ impl IdentifierHash {
         Self::new(attribute::USER_NAME, &user.to_ascii_lowercase())
     }
 
-    fn of_delegated(prefix: &Prefix) -> Option<Self> {
-        Self::new(attribute::DELEGATED_IPV6_PREFIX, &prefix.address)
-    }
-
-    fn of_prefix(prefix: &Prefix) -> Option<Self> {
-        Self::new(attribute::FRAMED_IPV6_PREFIX, &prefix.address)
+    /// One kind of hash serves all IPv6 networks, because they rarely begin with the same address.
+    fn of_ipv6(first: Ipv6Addr) -> Option<Self> {
+        Self::new(attribute::FRAMED_IPV6_PREFIX, &first.octets())
     }
 }
 
@@ -78,10 +76,11 @@ pub fn identifier_hashes(row: &SessionRow) -> Vec<IdentifierHash> {
         IdentifierHash::new(attribute::ACCT_SESSION_ID, row.acct_session_id.as_bytes()),
         IdentifierHash::new(attribute::CHARGEABLE_USER_IDENTITY, &identity.chargeable_user),
         interface_id(row).and_then(|id| IdentifierHash::new(attribute::FRAMED_INTERFACE_ID, id)),
-        grant.link_prefix.as_ref().and_then(IdentifierHash::of_prefix),
-        grant.delegated_prefix.as_ref().and_then(IdentifierHash::of_delegated),
     ];
-    names.into_iter().flatten().collect()
+    let prefixes =
+        ipv6::prefixes(grant).filter(|(kind, net)| *kind == PrefixKind::Delegated || !ipv6::is_address(net));
+    let networks = prefixes.map(|(_, net)| net.addr()).chain(ipv6::addresses(row));
+    names.into_iter().chain(networks.map(IdentifierHash::of_ipv6)).flatten().collect()
 }
 
 /// Returns the subscriber's interface identifier, as negotiated by IPV6CP.
@@ -107,6 +106,7 @@ fn identifies_session(kind: u8) -> bool {
             | attribute::NAS_PORT_ID
             | attribute::CHARGEABLE_USER_IDENTITY
             | attribute::FRAMED_INTERFACE_ID
+            | attribute::FRAMED_IPV6_ADDRESS
             | attribute::FRAMED_IPV6_PREFIX
             | attribute::DELEGATED_IPV6_PREFIX
     )
@@ -177,19 +177,12 @@ impl SessionCriterion {
             attribute::FRAMED_INTERFACE_ID => Self::InterfaceId(
                 <[u8; 8]>::try_from(a.value).map_err(|_| a.wrong("must be 8 octets long"))?.to_vec(),
             ),
-            attribute::FRAMED_IPV6_PREFIX => {
-                // An Access-Accept may have given the address itself, as a /128.
-                let net = a.prefix()?;
-                let net = match net.prefix_len() {
-                    128 => Ipv6Net::new_assert(net.addr(), LINK_LENGTH).trunc(),
-                    _ => net,
-                };
-                Self::LinkPrefix(Prefix {
-                    address: net.network().octets().to_vec(),
-                    length: u32::from(net.prefix_len()),
-                })
-            }
-            attribute::DELEGATED_IPV6_PREFIX => Self::DelegatedPrefix(grant_row::prefix(a.prefix()?.into())),
+            attribute::FRAMED_IPV6_ADDRESS => Self::Ipv6Address(a.ipv6()?),
+            attribute::FRAMED_IPV6_PREFIX => match a.prefix()? {
+                net if ipv6::is_address(&net) => Self::Ipv6Address(net.addr()),
+                net => Self::Ipv6Prefix(PrefixKind::Link, net),
+            },
+            attribute::DELEGATED_IPV6_PREFIX => Self::Ipv6Prefix(PrefixKind::Delegated, a.prefix()?),
             _ => Self::MultiSessionId,
         })
     }
@@ -213,8 +206,15 @@ impl SessionCriterion {
             Self::MultiSessionId => false,
             Self::ChargeableUser(user) => identity.chargeable_user == *user,
             Self::InterfaceId(id) => interface_id(row) == Some(id),
-            Self::DelegatedPrefix(prefix) => grant.delegated_prefix.as_ref() == Some(prefix),
-            Self::LinkPrefix(prefix) => grant.link_prefix.as_ref() == Some(prefix),
+            Self::Ipv6Address(address) => ipv6::addresses(row).any(|own| own == *address),
+            Self::Ipv6Prefix(kind, net) => ipv6::of_kind(grant, *kind).any(|own| own == *net),
+            Self::RepeatedIpv6(net) => {
+                let assigned =
+                    ipv6::prefixes(grant).map(|(_, own)| own).chain(ipv6::addresses(row).map(Into::into));
+                let routed = grant.routes.iter().filter_map(|route| ipv6::to_net(&route.network));
+                assigned.chain(routed).any(|own| own == *net)
+                    || grant.withheld().iter().any(|withheld| withheld.value == net.to_string())
+            }
         }
     }
 
@@ -227,9 +227,13 @@ impl SessionCriterion {
             Self::AcctSessionId(id) => IdentifierHash::new(attribute::ACCT_SESSION_ID, id),
             Self::ChargeableUser(user) => IdentifierHash::new(attribute::CHARGEABLE_USER_IDENTITY, user),
             Self::InterfaceId(id) => IdentifierHash::new(attribute::FRAMED_INTERFACE_ID, id),
-            Self::DelegatedPrefix(prefix) => IdentifierHash::of_delegated(prefix),
-            Self::LinkPrefix(prefix) => IdentifierHash::of_prefix(prefix),
-            Self::NasPort(_) | Self::NasPortId(_) | Self::Address(_) | Self::MultiSessionId => None,
+            Self::Ipv6Address(address) => IdentifierHash::of_ipv6(*address),
+            Self::Ipv6Prefix(_, net) => IdentifierHash::of_ipv6(net.addr()),
+            Self::NasPort(_)
+            | Self::NasPortId(_)
+            | Self::Address(_)
+            | Self::MultiSessionId
+            | Self::RepeatedIpv6(_) => None,
         }
     }
 }
@@ -242,8 +246,26 @@ fn clipped(octets: &[u8]) -> &[u8] {
 impl SessionSelector {
     /// Whether the request names an address or a prefix, which several VRFs can have.
     pub fn has_network(&self) -> bool {
-        use SessionCriterion::{Address, DelegatedPrefix, LinkPrefix};
-        self.0.iter().any(|criterion| matches!(criterion, Address(_) | LinkPrefix(_) | DelegatedPrefix(_)))
+        use SessionCriterion::{Address, Ipv6Address, Ipv6Prefix};
+        self.0.iter().any(|criterion| matches!(criterion, Address(_) | Ipv6Address(_) | Ipv6Prefix(..)))
+    }
+
+    /// Returns the selector to try if this one matches nothing, because the request may repeat IPv6 values of the
+    /// Access-Accept that the session did not get. Another attribute must then identify the session.
+    pub fn with_repeated_ipv6(&self, is_ipv6_enabled: bool) -> Option<Self> {
+        let (mut others, mut repeated) = (Vec::new(), Vec::new());
+        for criterion in &self.0 {
+            match *criterion {
+                SessionCriterion::Ipv6Address(address) => repeated.push(address.into()),
+                SessionCriterion::Ipv6Prefix(_, net) => repeated.push(net),
+                _ => others.push(criterion.clone()),
+            }
+        }
+        if others.is_empty() || repeated.is_empty() {
+            return None;
+        }
+        others.extend(repeated.into_iter().filter(|_| is_ipv6_enabled).map(SessionCriterion::RepeatedIpv6));
+        Some(Self(others))
     }
 
     /// Returns this selector, and a variant with the default realm added to or removed from the User-Name.

@@ -4,16 +4,10 @@
 use std::time::Duration;
 
 use holdfast_cluster::Table;
-use holdfast_cluster::records::SessionRow;
-use holdfast_lns::ipv6::to_ipv6_net;
+use holdfast_lns::rows::ipv6;
 use holdfast_telemetry::names;
 
-use super::{PrefixAllocator, PrefixKind, ReleasedPrefix, SessionPrefixes};
-
-/// Returns the link prefix and the delegated prefix in a session's row.
-pub fn prefixes_of_row(row: &SessionRow) -> SessionPrefixes {
-    [to_ipv6_net(row.grant.link_prefix.as_ref()), to_ipv6_net(row.grant.delegated_prefix.as_ref())]
-}
+use super::{PrefixAllocator, PrefixKind, ReleasedPrefix};
 
 impl PrefixAllocator {
     /// Reserves every prefix that was or will be released for its previous user, at least until `end`.
@@ -26,7 +20,7 @@ impl PrefixAllocator {
     /// Prefixes in use are loaded later, when the forwarding tables are built.
     pub fn seed(&mut self, table: &Table, now: Duration) {
         for (prefix, hold_ms, user) in table.released_in_vrf(self.vrf.0.into()) {
-            let Some(prefix) = to_ipv6_net(Some(&prefix)) else {
+            let Some(prefix) = ipv6::to_net(&prefix) else {
                 continue;
             };
             let user = names::text(&user);

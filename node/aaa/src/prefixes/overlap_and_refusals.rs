@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 
+use holdfast_lns::rows::ipv6::{LINK_LENGTH, is_address};
+use holdfast_protocol::SessionIds;
 use ipnet::Ipv6Net;
 
 use super::super::address_conflict::{DisplacedSession, FixedAddressClaim};
@@ -23,7 +25,7 @@ impl PrefixAllocator {
     ///
     /// Only a session with exactly this prefix can be replaced. Overlapping prefixes of different lengths are
     /// an error in the customer database, and one mistyped /32 must not disconnect every subscriber inside
-    /// it.
+    /// it. A single address may lie in a neighbour's /64, or in a prefix of the same user; see [`Self::is_covered`].
     pub(super) fn find_conflict(
         &self,
         now: Duration,
@@ -35,6 +37,10 @@ impl PrefixAllocator {
         if refused.filter(|refused| **refused == prefix).count() >= REFUSALS_MAX {
             return Some(PrefixError::Refused(prefix));
         }
+        let matters = |net: &Ipv6Net, user: &str| {
+            let may_surround = net.prefix_len() == LINK_LENGTH || self.users.matches(user, claim.user);
+            !is_address(&prefix) || *net == prefix || !may_surround
+        };
         let is_replaced = |holder: &PrefixOwner| match displaced {
             Some(displaced) => displaced.session == holder.session,
             None => claim.may_replace(&self.users, &holder.user),
@@ -46,7 +52,8 @@ impl PrefixAllocator {
                 true => **net == prefix || holder.reserved.is_some(),
                 false => **net == prefix && is_replaced(holder),
             };
-            !yields && !self.is_nested_in_same_session(**net, holder)
+            let is_tracked = is_address(&prefix) || !self.is_nested_in_same_session(**net, holder);
+            matters(net, &holder.user) && !yields && is_tracked
         };
         if let Some((_, holder)) = overlapping(&self.held, prefix).find(conflicts) {
             let user = holder.user.to_string();
@@ -55,7 +62,9 @@ impl PrefixAllocator {
         let in_hold_down = |(net, last): &(&Ipv6Net, &HoldDownEntry)| {
             let passes_on = self.users.matches(&last.user, claim.user)
                 || last.can_be_reassigned(self.hold_down.horizon(now, claim.horizon));
-            self.hold_down.is_active(now, last.rest) && !(**net == prefix && passes_on)
+            matters(net, &last.user)
+                && self.hold_down.is_active(now, last.rest)
+                && !(**net == prefix && passes_on)
         };
         let (_, last) = overlapping(self.hold_down.all(), prefix).find(in_hold_down)?;
         let user = last.user.clone();
@@ -69,6 +78,20 @@ impl PrefixAllocator {
         (self.hold_down.is_active(now, last.rest) && last.user != user).then_some(last.user.as_str())
     }
 
+    /// Whether this is a single address inside a prefix that is assigned or held down. The table would refuse a claim
+    /// to it, so it is only routed, and wins as the longest match. That is what a customer needs whose previous session,
+    /// or whose neighbour's session, still has the whole /64.
+    pub fn is_covered(&self, now: Duration, prefix: Ipv6Net) -> bool {
+        is_address(&prefix) && self.blocking_network(now, prefix).is_some()
+    }
+
+    /// Returns the session of another user that has the /64 around a single address, and that user.
+    pub fn neighbour(&self, prefix: Ipv6Net, user: &str) -> Option<(SessionIds, &str)> {
+        let link = Ipv6Net::new_assert(prefix.addr(), LINK_LENGTH).trunc();
+        let holder = self.held.get(&link).filter(|holder| !self.users.matches(&holder.user, user))?;
+        is_address(&prefix).then_some((holder.session, &holder.user))
+    }
+
     /// Returns an assigned or held-down network of a different length that overlaps `prefix`, and so prevents
     /// its allocation.
     pub(super) fn blocking_network(&self, now: Duration, prefix: Ipv6Net) -> Option<Ipv6Net> {
@@ -79,11 +102,10 @@ impl PrefixAllocator {
         held.chain(hold_down.map(|(net, _)| *net)).find(other)
     }
 
-    /// Returns whether `net` lies inside the same session's other prefix. The table then tracks only the
+    /// Returns whether `net` lies inside another prefix of the same session. The table then tracks only the
     /// larger one.
     fn is_nested_in_same_session(&self, net: Ipv6Net, holder: &PrefixOwner) -> bool {
-        let pair = self.of_session.get(&holder.session).copied().unwrap_or_default();
-        pair.into_iter().flatten().any(|other| other != net && other.contains(&net))
+        self.prefixes_of(holder.session).any(|other| other != net && other.contains(&net))
     }
 }
 

@@ -10,7 +10,7 @@ use super::*;
 
 const T: fn(u64) -> Duration = Duration::from_secs;
 const ANY: PrefixAssignment = PrefixAssignment::Pool(None);
-const NONE: SessionPrefixes = [None, None];
+const NONE: [Option<Ipv6Net>; 2] = [None, None];
 
 fn net(text: &str) -> Ipv6Net {
     text.parse().expect("a prefix")
@@ -71,6 +71,23 @@ fn claim(session: SessionIds, user: &str, conflict: AddressConflict) -> FixedAdd
 }
 
 impl PrefixAllocator {
+    /// Applies a change of a row with at most one link prefix and one delegated prefix.
+    fn store(
+        &mut self,
+        now: Duration,
+        index: u64,
+        session: SessionIds,
+        user: &str,
+        had: [Option<Ipv6Net>; 2],
+        has: [Option<Ipv6Net>; 2],
+    ) {
+        let kinds = [PrefixKind::Link, PrefixKind::Delegated];
+        let [had, has] = [had, has].map(|nets| {
+            Vec::from_iter(kinds.into_iter().zip(nets).filter_map(|(kind, net)| Some((kind, net?))))
+        });
+        self.settle(now, index, session, user, &had, &has);
+    }
+
     /// Reserves a dynamic or fixed prefix, with the default conflict policy.
     fn assign(
         &mut self,
@@ -84,7 +101,7 @@ impl PrefixAllocator {
         let claim = claim(session, user, AddressConflict::default());
         match assignment {
             PrefixAssignment::Pool(pool) => {
-                self.reserve(now, session, user, purpose, pool.as_deref(), request)
+                self.reserve(now, (session, user), (purpose, pool.as_deref()), request, &[])
             }
             PrefixAssignment::Fixed(net) => {
                 self.reserve_fixed(now, purpose, *net, claim, None).map(|_| Some(*net))
@@ -129,12 +146,12 @@ fn repeated_request_of_a_session_returns_the_same_prefix() {
     let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/48"], &[])], &[]);
     let first = link(&mut prefixes, 0, 1, "ada");
     assert_eq!(link(&mut prefixes, 1, 1, "ada"), first);
-    prefixes.settle(T(2), 5, key(1), "ada", NONE, [Some(first), None]);
+    prefixes.store(T(2), 5, key(1), "ada", NONE, [Some(first), None]);
     assert_eq!(link(&mut prefixes, 3, 1, "ada"), first);
     // The same session reauthenticates as another user.
     let other = link(&mut prefixes, 4, 1, "bob");
     assert_ne!(other, first);
-    prefixes.settle(T(5), 6, key(1), "bob", [Some(first), None], [Some(other), None]);
+    prefixes.store(T(5), 6, key(1), "bob", [Some(first), None], [Some(other), None]);
     assert_eq!(prefixes.status(T(5))[0].in_use, 1);
 }
 
@@ -174,8 +191,8 @@ fn pool_assigns_every_prefix_and_then_reports_exhaustion() {
 fn released_prefix_is_held_down_except_for_its_previous_user() {
     let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/64"], &[])], &[]);
     let only = link(&mut prefixes, 0, 1, "ada");
-    prefixes.settle(T(0), 1, key(1), "ada", NONE, [Some(only), None]);
-    prefixes.settle(T(10), 2, key(1), "", [Some(only), None], NONE);
+    prefixes.store(T(0), 1, key(1), "ada", NONE, [Some(only), None]);
+    prefixes.store(T(10), 2, key(1), "", [Some(only), None], NONE);
     assert_eq!(prefixes.status(T(10))[0].resting, 1);
     let mut other = |now: u64| {
         prefixes.assign(T(now), key(2), "bob", PrefixKind::Link, &ANY, request_for_group(Group::new(1)))
@@ -194,8 +211,8 @@ fn prefix_is_not_reassigned_before_all_nodes_apply_the_release() {
     let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/64"], &[])], &[]);
     prefixes.set_isolation_wait(T(600));
     let only = link(&mut prefixes, 0, 1, "ada");
-    prefixes.settle(T(0), 1, key(1), "ada", NONE, [Some(only), None]);
-    prefixes.settle(T(10), 7, key(1), "", [Some(only), None], NONE);
+    prefixes.store(T(0), 1, key(1), "ada", NONE, [Some(only), None]);
+    prefixes.store(T(10), 7, key(1), "", [Some(only), None], NONE);
     let behind = AllocationRequest { horizon: 6, ..request_for_group(Group::new(1)) };
     let mut other =
         |now: u64, request| prefixes.assign(T(now), key(2), "bob", PrefixKind::Link, &ANY, request);
@@ -215,7 +232,7 @@ fn abandoned_or_expired_reservation_is_freed() {
     let late = RESERVATION_TIMEOUT.as_secs();
     assert_eq!(link(&mut prefixes, late, 3, "eve"), only);
     // A prefix in use is not freed.
-    prefixes.settle(T(late), 1, key(3), "eve", NONE, [Some(only), None]);
+    prefixes.store(T(late), 1, key(3), "eve", NONE, [Some(only), None]);
     prefixes.abandon(key(3));
     assert_eq!(prefixes.user_of(only), Some(key(3)));
 }
@@ -227,7 +244,7 @@ fn prefix_rejected_by_the_table_is_held_down() {
     prefixes.refused(T(0), 9, key(1));
     let second = link(&mut prefixes, 0, 1, "ada");
     assert_ne!(second, first);
-    prefixes.settle(T(1), 10, key(1), "ada", NONE, [Some(second), None]);
+    prefixes.store(T(1), 10, key(1), "ada", NONE, [Some(second), None]);
     assert!(
         prefixes
             .assign(T(1), key(2), "bob", PrefixKind::Link, &ANY, request_for_group(Group::new(1)))
@@ -261,7 +278,7 @@ fn fixed_prefix_is_exclusive_and_moves_to_the_users_new_session() {
     assert!(assign(2, "eve", &ANY).is_err());
     assert_eq!(assign(3, "ada", &assignment), Ok(Some(fixed)));
     assert_matches!(assign(4, "eve", &assignment), Err(PrefixError::Taken { .. }));
-    prefixes.settle(T(1), 1, key(3), "ada", NONE, [None, Some(fixed)]);
+    prefixes.store(T(1), 1, key(3), "ada", NONE, [None, Some(fixed)]);
     let again = prefixes.assign(
         T(2),
         key(5),
@@ -272,8 +289,8 @@ fn fixed_prefix_is_exclusive_and_moves_to_the_users_new_session() {
     );
     assert_eq!((again, prefixes.user_of(fixed)), (Ok(Some(fixed)), Some(key(3))));
     // The table moves the prefix to the new session, and the end of the stale session does not free it.
-    prefixes.settle(T(3), 2, key(5), "ada", NONE, [None, Some(fixed)]);
-    prefixes.settle(T(3), 2, key(3), "", [None, Some(fixed)], NONE);
+    prefixes.store(T(3), 2, key(5), "ada", NONE, [None, Some(fixed)]);
+    prefixes.store(T(3), 2, key(3), "", [None, Some(fixed)], NONE);
     assert_eq!(prefixes.user_of(fixed), Some(key(5)));
 }
 
@@ -294,7 +311,7 @@ fn prefixes_of_a_removed_range_count_as_leaving() {
 fn reload_keeps_existing_prefixes() {
     let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/63"], &[])], &[]);
     let first = link(&mut prefixes, 0, 1, "ada");
-    prefixes.settle(T(0), 1, key(1), "ada", NONE, [Some(first), None]);
+    prefixes.store(T(0), 1, key(1), "ada", NONE, [Some(first), None]);
     prefixes.configure(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
     let others: Vec<_> =
         (2..5).map(|session| link(&mut prefixes, 1, session, &session.to_string())).collect();
@@ -326,7 +343,7 @@ fn fixed(
 fn prefix_overlapping_another_session_is_rejected() {
     let mut prefixes = PrefixAllocator::new(&[], &[]);
     let owned = [Some(net("2001:db8:5:1::/64")), Some(net("2001:db8:5::/56"))];
-    prefixes.settle(T(0), 1, key(1), "ada", NONE, owned);
+    prefixes.store(T(0), 1, key(1), "ada", NONE, owned);
     for assignment in ["2001:db8:5:2::/64", "2001:db8:5:1::/64", "2001:db8::/40"] {
         let outcome = fixed(&mut prefixes, 1, 2, "bob", assignment);
         assert_matches!(outcome, Err(PrefixError::Taken { .. }), "{assignment}: {outcome:?}");
@@ -334,7 +351,7 @@ fn prefix_overlapping_another_session_is_rejected() {
     assert_eq!(fixed(&mut prefixes, 1, 2, "bob", "2001:db8:5:100::/56"), Ok(()));
     assert_eq!(fixed(&mut prefixes, 1, 3, "ada", "2001:db8:5::/56"), Ok(()), "the same user reconnects");
     // The table holds down only the larger prefix, and reassigns it only with the same length.
-    prefixes.settle(T(2), 2, key(1), "", owned, NONE);
+    prefixes.store(T(2), 2, key(1), "", owned, NONE);
     for (assignment, user) in [("2001:db8:5:1::/64", "ada"), ("2001:db8::/40", "eve")] {
         let outcome = fixed(&mut prefixes, 3, 4, user, assignment);
         let held_down = matches!(outcome, Err(PrefixError::Resting { .. } | PrefixError::Taken { .. }));
@@ -349,8 +366,8 @@ fn prefix_overlapping_another_session_is_rejected() {
 fn pool_skips_prefixes_that_overlap_a_fixed_prefix() {
     let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
     // Fixed prefixes cover half of the pool, and a part of another /64.
-    prefixes.settle(T(0), 1, key(1), "ada", NONE, [None, Some(net("2001:db8:100::/63"))]);
-    prefixes.settle(T(0), 1, key(2), "bob", NONE, [None, Some(net("2001:db8:100:2::/72"))]);
+    prefixes.store(T(0), 1, key(1), "ada", NONE, [None, Some(net("2001:db8:100::/63"))]);
+    prefixes.store(T(0), 1, key(2), "bob", NONE, [None, Some(net("2001:db8:100:2::/72"))]);
     assert_eq!(link(&mut prefixes, 1, 3, "eve"), net("2001:db8:100:3::/64"));
     let full = prefixes.assign(T(1), key(4), "cid", PrefixKind::Link, &ANY, request_for_group(Group::new(1)));
     assert_matches!(full, Err(PrefixError::Exhausted { .. }));
@@ -393,7 +410,7 @@ fn conflict_policy_replaces_identical_but_not_overlapping_prefixes() {
             let mut prefixes = PrefixAllocator::new(&[], &[]);
             fixed(&mut prefixes, 0, 1, "ada", held).expect("free");
             if !is_pending {
-                prefixes.settle(T(0), 1, key(1), "ada", NONE, [None, Some(net(held))]);
+                prefixes.store(T(0), 1, key(1), "ada", NONE, [None, Some(net(held))]);
             }
             let claim = claim(key(2), user, conflict);
             let outcome = prefixes.reserve_fixed(T(1), PrefixKind::Delegated, net(assignment), claim, None);
@@ -408,8 +425,8 @@ fn conflict_policy_replaces_identical_but_not_overlapping_prefixes() {
 fn a_login_replaces_one_session_at_most() {
     let mut prefixes = PrefixAllocator::new(&[], &[]);
     let [link, delegated] = ["2001:db8:1::/64", "2001:db8:5::/56"].map(net);
-    prefixes.settle(T(0), 1, key(1), "ada", NONE, [None, Some(delegated)]);
-    prefixes.settle(T(0), 1, key(2), "bob", NONE, [Some(link), None]);
+    prefixes.store(T(0), 1, key(1), "ada", NONE, [None, Some(delegated)]);
+    prefixes.store(T(0), 1, key(2), "bob", NONE, [Some(link), None]);
     let claim = claim(key(3), "eve", AddressConflict::Replace);
     let first = prefixes.reserve_fixed(T(1), PrefixKind::Delegated, delegated, claim, None);
     let second = prefixes.reserve_fixed(T(1), PrefixKind::Link, link, claim, first.expect("replaces ada"));
@@ -420,7 +437,7 @@ fn a_login_replaces_one_session_at_most() {
 fn local_users_that_differ_only_in_letter_case_are_two_users() {
     let assignment = "2001:db8:5::/56";
     let mut prefixes = PrefixAllocator::new(&[], &[user("ada", assignment), user("Ada", "2001:db8:6::/56")]);
-    prefixes.settle(T(0), 1, key(1), "Ada", NONE, [None, Some(net(assignment))]);
+    prefixes.store(T(0), 1, key(1), "Ada", NONE, [None, Some(net(assignment))]);
     let outcome = fixed(&mut prefixes, 1, 2, "ada", assignment);
     assert_matches!(outcome, Err(PrefixError::Taken { .. }));
 }
@@ -432,4 +449,59 @@ fn rejected_prefix_gets_the_extended_hold_down() {
     prefixes.hold_down.not_before = T(600);
     prefixes.refused(T(0), 9, key(1));
     assert_eq!(prefixes.released[&prefix].rest.free_at, T(600));
+}
+
+#[test]
+fn single_address_may_lie_in_a_neighbours_link_prefix() {
+    let mut prefixes = PrefixAllocator::default();
+    let (whole, own) = (net("2001:db8:77::/64"), net("2001:db8:77::b/128"));
+    prefixes.store(T(0), 1, key(1), "ada", NONE, [Some(whole), None]);
+    let reserve = |prefixes: &mut PrefixAllocator, now, session, user| {
+        let claim = claim(key(session), user, AddressConflict::default());
+        prefixes
+            .reserve_fixed(T(now), PrefixKind::Link, own, claim, None)
+            .map(|_| prefixes.is_covered(T(now), own))
+    };
+    assert_eq!(reserve(&mut prefixes, 1, 2, "bob"), Ok(true), "ada's session has the /64");
+    assert_matches!(reserve(&mut prefixes, 1, 3, "eve"), Err(PrefixError::Taken { .. }));
+    prefixes.store(T(2), 2, key(1), "", [Some(whole), None], NONE);
+    assert_eq!(reserve(&mut prefixes, 3, 2, "bob"), Ok(true), "the /64 is in hold-down");
+    assert_eq!(reserve(&mut prefixes, 100, 2, "bob"), Ok(false));
+}
+
+#[test]
+fn single_address_takes_nothing_from_another_user() {
+    let mut prefixes = PrefixAllocator::default();
+    let has = [
+        (PrefixKind::Link, net("2001:db8:77::/64")),
+        (PrefixKind::Link, net("2001:db8:77::a/128")),
+        (PrefixKind::Delegated, net("2001:db8:500::/56")),
+    ];
+    prefixes.settle(T(0), 1, key(1), "ada", &[], &has);
+    for address in ["2001:db8:77::a/128", "2001:db8:500:7::1/128"] {
+        let claim = claim(key(2), "bob", AddressConflict::default());
+        let result = prefixes.reserve_fixed(T(1), PrefixKind::Link, net(address), claim, None);
+        assert_matches!(result, Err(PrefixError::Taken { .. }), "{address}");
+    }
+}
+
+#[test]
+fn session_gets_and_keeps_one_prefix_from_each_of_two_pools() {
+    let pools = [pool("a", &["2001:db8:2::/48"], &[]), pool("b", &["2001:db8:1::/48"], &[])];
+    let mut prefixes = PrefixAllocator::new(&pools, &[]);
+    let login = |prefixes: &mut PrefixAllocator, names: &[&str]| {
+        let mut assigned = Vec::new();
+        for name in names {
+            let (from, request) = ((PrefixKind::Link, Some(*name)), request_for_group(Group::new(0)));
+            let prefix = prefixes.reserve(T(0), (key(1), "ada"), from, request, &assigned);
+            assigned.extend(prefix.expect("a free prefix"));
+        }
+        prefixes.cancel_others(key(1), &assigned);
+        assigned
+    };
+    let first = login(&mut prefixes, &["a", "b"]);
+    assert_eq!(first, [net("2001:db8:2::/64"), net("2001:db8:1::/64")]);
+    assert_eq!(login(&mut prefixes, &["a", "b"]), first);
+    assert_eq!(login(&mut prefixes, &["b"]), first[1..]);
+    assert_eq!(first.iter().map(|net| prefixes.claimant(*net)).collect::<Vec<_>>(), [None, Some(key(1))]);
 }

@@ -4,12 +4,15 @@
 //! A Vendor-Specific attribute may hold several attributes, and one Cisco-AVPair may hold several interface
 //! commands. Each becomes a separate item, so that no part of a packet is overlooked.
 
+use std::str::FromStr;
+
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_config::radius_attributes::dictionary::vendor::{CISCO, cisco};
 use holdfast_config::radius_attributes::table::{self, INTERFACE_CONFIG};
 use holdfast_config::radius_attributes::{Action, AttributeName, TunnelAttribute, UnsupportedRestriction};
 
 use super::attributes::Attribute;
+use super::error::AttributeValueError;
 use super::packet::{ATTRIBUTE_HEADER, Packet};
 
 const UNKNOWN: &str = "Holdfast does not use this attribute";
@@ -85,6 +88,19 @@ impl<'a> ClassifiedAttribute<'a> {
         let is_void = whole.value.is_empty() && !matches!(action, Action::Tunnel(_));
         let (action, effect) = if is_void { (Action::Ignore, "it has no value") } else { (action, effect) };
         Self { name, action, effect, whole, value: Attribute { value, ..whole }, sequence: None }
+    }
+
+    /// Reads a value that an attribute has in binary form, and a Cisco pair as its first word.
+    pub(crate) fn binary_or_text<T: FromStr>(
+        &self,
+        binary: impl FnOnce(&Attribute<'a>) -> Result<T, AttributeValueError>,
+        expected: &'static str,
+    ) -> Result<T, AttributeValueError> {
+        if self.name.key().is_empty() {
+            return binary(&self.value);
+        }
+        let word = self.value.text()?.split_ascii_whitespace().next();
+        word.and_then(|word| word.parse().ok()).ok_or(self.value.wrong(expected))
     }
 }
 

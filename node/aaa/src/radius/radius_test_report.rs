@@ -5,8 +5,10 @@ use holdfast_api::SessionQuota;
 use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::vendor::{ERX, MICROSOFT, microsoft};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
-use holdfast_config::radius_attributes::{Action, AddressingAttribute, RateOrFilterAttribute};
-use holdfast_config::values::reserved_networks::InfrastructureAddresses;
+use holdfast_config::radius_attributes::{Action, AddressingAttribute, Family, RateOrFilterAttribute};
+use holdfast_lns::ipv6::Ipv6Offer;
+use holdfast_lns::ipv6::cpe_options::DomainName;
+use holdfast_lns::rows::ipv6::PrefixKind;
 use holdfast_lns::rows::mppe;
 use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
@@ -18,8 +20,10 @@ use super::attribute_results::{AttributeResult, Outcome};
 use super::classification::{ClassifiedAttribute, items};
 use super::packet::Packet;
 use super::quota;
+use super::rates_and_filters::AttributeContext;
+use super::reply::addresses_dns_and_mtu::AddressAttributeReader;
 use super::reply::{self, AccessRequestInfo, LoginDecision};
-use crate::default_pools_and_families;
+use crate::authorization::{self, Login};
 
 /// Attributes whose values are passwords or keys: MS-CHAP-MPPE-Keys, MS-MPPE-Send-Key, MS-MPPE-Recv-Key,
 /// ERX-Tunnel-Password and so on.
@@ -79,8 +83,16 @@ pub struct AttributeReport {
 pub struct GrantedSettings {
     pub switched_to: Vec<String>,
     pub ipv4: String,
+    /// The networks and pools of each kind, separated by commas.
     pub link_prefix: String,
     pub delegated_prefix: String,
+    pub routes: Vec<String>,
+    /// The IPv6 values that the session would not get, each with the reason.
+    pub withheld: Vec<String>,
+    pub aftr_name: String,
+    pub nat64_prefix: String,
+    /// The numbers of the options that DHCPv6 would offer.
+    pub dhcpv6_options: Vec<u16>,
     pub policy: String,
     /// Empty for the default VRF.
     pub vrf: String,
@@ -101,7 +113,7 @@ pub struct GrantedSettings {
 pub fn report(packet: &Packet<'_>, request: &AccessRequestInfo<'_>, config: &Config, lac: &str) -> Report {
     let reading = reply::read(packet, request);
     let fallback = config.aaa.unknown_policy.as_deref();
-    let (reply, attributes) = match packet.code() {
+    let (reply, mut attributes): (_, Vec<_>) = match packet.code() {
         Code::ACCESS_ACCEPT => (
             "Access-Accept",
             reading.findings.iter().map(|finding| attribute_report(finding, fallback)).collect(),
@@ -110,7 +122,14 @@ pub fn report(packet: &Packet<'_>, request: &AccessRequestInfo<'_>, config: &Con
         _ => ("Access-Reject", reject_attribute_reports(packet)),
     };
     let granted = match reading.decision {
-        LoginDecision::Accept(profile) => granted(*profile, request, config, lac),
+        LoginDecision::Accept(mut profile) => authorize(&mut profile, request, config, lac).map(|()| {
+            for (finding, report) in reading.findings.iter().zip(&mut attributes) {
+                if let Some(why) = removed_later(finding, &profile, config) {
+                    (report.action, report.detail) = ("ignored", why);
+                }
+            }
+            granted(*profile, request)
+        }),
         LoginDecision::Refuse(refusal) => {
             Err(refusal.why.unwrap_or("the server rejected the user name or the password").to_owned())
         }
@@ -161,62 +180,91 @@ fn reject_attribute_reports(packet: &Packet<'_>) -> Vec<AttributeReport> {
     items(packet).into_iter().map(finding).collect()
 }
 
-fn granted(
-    mut profile: SubscriberProfile,
+fn authorize(
+    profile: &mut SubscriberProfile,
     request: &AccessRequestInfo<'_>,
     config: &Config,
     lac: &str,
-) -> Result<GrantedSettings, String> {
-    let is_local = profile.next.is_empty();
-    let of_lac = config.lac_named(lac).map(|lac| lac.mppe.mode());
-    profile.mppe = of_lac.max(profile.mppe);
-    match profile.mppe {
-        Some(Mode::Required) if !is_local => return Err(mppe::REJECT_SWITCHED.to_owned()),
-        Some(Mode::Required) if mppe::lacks_keys(&profile) => {
-            return Err(mppe::REJECT_WITHOUT_KEYS.to_owned());
+) -> Result<(), String> {
+    let mppe = config.lac_named(lac).map(|lac| lac.mppe.mode()).unwrap_or_default();
+    if !profile.next.is_empty() {
+        let is_required = profile.mppe.max(Some(mppe)) == Some(Mode::Required);
+        return (!is_required).ok_or_else(|| mppe::REJECT_SWITCHED.to_owned());
+    }
+    let AttributeContext { policies, table_version, .. } = request.context;
+    let login = Login { config, policies, name: request.name, lac, mppe, is_sequenced: false, table_version };
+    authorization::authorize(login, profile, |own| own).map(drop).map_err(|refusal| refusal.to_string())
+}
+
+/// Why an attribute with a valid value has no effect in the authorized profile.
+fn removed_later(
+    finding: &AttributeResult<'_>,
+    profile: &SubscriberProfile,
+    config: &Config,
+) -> Option<String> {
+    let (Action::Network(kind), Outcome::Applied) = (finding.item.action, &finding.outcome) else {
+        return None;
+    };
+    match kind.family()? {
+        Family::V4 if !config.login.ipv4 => Some("[login] ipv4 is false".to_owned()),
+        Family::V4 if profile.ipv4.is_none() && kind != AddressingAttribute::Address => {
+            Some("the session has no IPv4".to_owned())
         }
-        _ => {}
+        Family::V4 => None,
+        Family::V6 if !config.login.ipv6 => Some("[login] ipv6 is false".to_owned()),
+        Family::V6
+            if !profile.has_ipv6() && profile.interface_id.is_none() && profile.withheld.is_empty() =>
+        {
+            Some("the session has no IPv6 address, prefix or route".to_owned())
+        }
+        Family::V6 => {
+            let own = AddressAttributeReader::profile_from_attribute(&finding.item, kind)?;
+            let is_kept = own.prefixes.iter().all(|it| profile.prefixes.contains(it))
+                && own.routes.iter().all(|it| profile.routes.contains(it));
+            let networks = own.prefixes.iter().map(|(_, source)| source.to_string());
+            let value = networks.chain(own.routes.iter().map(|route| route.net.to_string())).next()?;
+            Some(
+                profile.withheld.iter().rfind(|withheld| !is_kept && withheld.value == value)?.detail.clone(),
+            )
+        }
     }
-    let mut space = config.default_space();
-    if is_local {
-        request.context.policies.complete_login(&mut profile).map_err(|unknown| unknown.to_string())?;
-        space =
-            crate::vrf::authorize(config, request.name, &mut profile).map_err(|error| error.to_string())?;
-        crate::bonding::check(config, &profile, false).map_err(|obstacle| obstacle.to_string())?;
-        default_pools_and_families::apply_defaults(space, lac, &mut profile)
-            .map_err(|error| error.to_string())?;
-        let own = InfrastructureAddresses::in_space(space);
-        crate::fixed_networks::route_netmask(space, &own, &mut profile);
-        crate::fixed_networks::check(&profile, &own).map_err(|misfit| misfit.to_string())?;
-    }
+}
+
+fn granted(profile: SubscriberProfile, request: &AccessRequestInfo<'_>) -> GrantedSettings {
     let pool = |name: &Option<String>| {
         name.as_ref().map_or("default pool".to_owned(), |name| format!("pool {name}"))
     };
-    let prefix = |prefix: &Option<PrefixAssignment>| match prefix {
-        Some(PrefixAssignment::Fixed(net)) => net.to_string(),
-        Some(PrefixAssignment::Pool(name)) => pool(name),
-        None => String::new(),
+    let prefixes = |kind| {
+        let all = profile.prefixes_of(kind).map(|source| match source {
+            PrefixAssignment::Fixed(net) => net.to_string(),
+            PrefixAssignment::Pool(name) => pool(name),
+        });
+        Vec::from_iter(all).join(", ")
     };
-    let ipv4 = match profile.ipv4.as_ref().filter(|_| is_local) {
-        Some(AddressAssignment::Pool(Some(name))) if space.pool(name).is_none() => {
-            return Err(format!(
-                "the reply names the pool {name:?}, which the configuration does not have in the subscriber's VRF"
-            ));
-        }
+    let ipv4 = match profile.ipv4.as_ref().filter(|_| profile.next.is_empty()) {
         Some(AddressAssignment::Pool(name)) => pool(name),
         Some(AddressAssignment::Fixed(address)) => address.to_string(),
         None => String::new(),
     };
+    let options =
+        request.context.policies.cpe_options(&profile.grant).filter(|_| profile.has_ipv6()).cloned();
+    let nat64_prefix = options.as_ref().and_then(|options| options.nat64_prefix);
+    let offer = Ipv6Offer { options, ..Ipv6Offer::default() };
     let until_expiry = profile
         .grant
         .expires_unix_s
         .map(|date| u32::try_from(date.saturating_sub(request.context.time.unix_s)).unwrap_or(u32::MAX));
     let timeouts = until_expiry.into_iter().chain([profile.grant.session_timeout_s()]);
-    Ok(GrantedSettings {
+    GrantedSettings {
         switched_to: profile.next.iter().map(|next| next.endpoint.to_string()).collect(),
         ipv4,
-        link_prefix: prefix(&profile.link_prefix),
-        delegated_prefix: prefix(&profile.delegated_prefix),
+        link_prefix: prefixes(PrefixKind::Link),
+        delegated_prefix: prefixes(PrefixKind::Delegated),
+        routes: profile.routes.iter().map(|route| route.net.to_string()).collect(),
+        withheld: profile.withheld.iter().map(|it| format!("{}: {}", it.value, it.detail)).collect(),
+        aftr_name: offer.aftr_name(&profile.grant).map(|name| name.to_string()).unwrap_or_default(),
+        nat64_prefix: nat64_prefix.map(|prefix| prefix.to_string()).unwrap_or_default(),
+        dhcpv6_options: offer.dhcp_options(&profile.grant).iter().map(|option| option.code).collect(),
         policy: profile.grant.service.policy,
         vrf: profile.grant.vrf.map(|vrf| vrf.name).unwrap_or_default(),
         line_metric: profile.line.metric,
@@ -228,7 +276,7 @@ fn granted(
         session_timeout_seconds: timeouts.filter(|seconds| *seconds > 0).min().unwrap_or(0),
         quota: profile.grant.quota.map(|limits| quota::report(&limits, Usage::default())),
         idle_timeout_seconds: profile.grant.idle_timeout_s.unwrap_or(0),
-    })
+    }
 }
 
 /// Formats a value according to the type that its action expects. The type of any other attribute is guessed,
@@ -244,6 +292,10 @@ fn format_value(item: &ClassifiedAttribute<'_>) -> String {
         return "(hidden)".to_owned();
     }
     let typed = match item.action {
+        Action::Network(_) if is_pair => None,
+        Action::Network(AddressingAttribute::AftrName) => {
+            DomainName::from_wire(a.value).map(|name| name.to_string())
+        }
         Action::Network(
             AddressingAttribute::Address | AddressingAttribute::Netmask | AddressingAttribute::Dns { .. },
         ) => a.ipv4().map(|value| value.to_string()).ok(),

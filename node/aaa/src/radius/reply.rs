@@ -6,6 +6,7 @@
 //! is reported.
 
 pub(crate) mod addresses_dns_and_mtu;
+pub(crate) mod ipv6;
 pub(crate) mod mppe;
 mod ms_chap;
 pub mod routes;
@@ -13,8 +14,11 @@ mod switching;
 
 use std::net::SocketAddr;
 
+use holdfast_cluster::limits::IPV6_VERSION;
 use holdfast_config::radius_attributes::dictionary::{Code, FRAMED_PROTOCOL_PPP, attribute, service_type};
-use holdfast_config::radius_attributes::{Action, GrantField, SessionAttribute, StoredValue};
+use holdfast_config::radius_attributes::{
+    Action, AddressingAttribute, GrantField, SessionAttribute, StoredValue,
+};
 use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 
@@ -165,7 +169,12 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
                 | Action::Unsupported(_),
                 _,
             ) if is_switched => Outcome::Ignored(SWITCHED),
-            (Action::Network(kind), _) => network.apply(index, &item.value, kind, &mut profile),
+            (Action::Network(AddressingAttribute::AftrName), _)
+                if request.context.table_version < IPV6_VERSION =>
+            {
+                Outcome::Ignored(stored_values::NOT_FINALIZED)
+            }
+            (Action::Network(kind), _) => network.apply(index, item, kind, &mut profile),
             (Action::Vrf, _) => Outcome::Applied,
             (Action::Mppe(kind), _) => mppe.add_attribute(index, &item.value, kind),
             (_, Some(outcome)) => outcome,
@@ -176,6 +185,7 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
     let requested = service.finish(&mut findings);
     (profile.grant.service, profile.policy_down) = (requested.service, requested.policy_down);
     network.finish(&mut profile, &mut findings);
+    ipv6::withhold_invalid(&mut profile, &findings);
     mppe.finish(&mut profile, &mut findings);
     let limits = volume.finish(&mut findings).unwrap_or_default();
     profile.grant.quota = limits.applied(None).map(Box::new);

@@ -251,7 +251,13 @@ fn pools_skip_the_addresses_of_servers() {
         let ids = holdfast_protocol::TunnelId::new(1).zip(holdfast_protocol::SessionId::new(id))?;
         prefixes
             .default
-            .reserve(now, ids, &id.to_string(), crate::prefixes::PrefixKind::Link, pool, request)
+            .reserve(
+                now,
+                (ids, &id.to_string()),
+                (holdfast_lns::rows::ipv6::PrefixKind::Link, pool),
+                request,
+                &[],
+            )
             .ok()?
     });
     assert_eq!(Vec::from_iter(links.map(|net| net.to_string())), ["2001:db8:0:1::/64"]);

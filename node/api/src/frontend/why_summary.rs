@@ -16,6 +16,7 @@ use site::summarize_site_down;
 mod connecting;
 pub(crate) mod drops;
 pub(crate) mod findings;
+mod ipv6;
 mod mass_redial;
 mod offline_and_outage;
 mod online_and_flapping;

@@ -344,7 +344,9 @@ mod tests {
             line in proptest::option::of(proptest::option::of(2..5usize)),
         ) {
             let [user, site, calling, circuit, remote, lac] = &texts;
-            let call = SearchableCallFields {vrf: "",
+            let call = SearchableCallFields {
+                vrf: "",
+                further: None,
                 user: user.as_bytes(),
                 site,
                 line: AccessLineIds {
@@ -353,7 +355,7 @@ mod tests {
                     remote_id: remote.as_bytes(),
                 },
                 lac: lac.as_bytes(),
-                networks: [None, "10.0.0.1/32".parse().ok(), None, None],
+                networks: [None, "10.0.0.1/32".parse().ok(), None, None, None],
             };
             let text: String = texts.get(source).unwrap_or(&other).chars().skip(skipped).collect();
             let text = if is_upper { text.to_uppercase() } else { text };

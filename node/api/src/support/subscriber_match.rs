@@ -4,7 +4,8 @@
 use std::net::IpAddr;
 use std::str;
 
-use holdfast_cluster::records::SessionRow;
+use holdfast_cluster::records::{Ipv6Grant, SessionRow};
+use holdfast_lns::rows::grant_row;
 use holdfast_telemetry::names;
 use ipnet::IpNet;
 
@@ -79,8 +80,10 @@ pub struct SearchableCallFields<'a> {
     pub line: AccessLineIds<'a>,
     /// The LAC's host name.
     pub lac: &'a [u8],
-    /// The LAC's address, and the subscriber's address and prefixes.
-    pub networks: [Option<IpNet>; 4],
+    /// The LAC's address, and the subscriber's IPv4 address, prefixes and IPv6 address.
+    pub networks: [Option<IpNet>; 5],
+    /// The link prefixes and delegated prefixes of a live session, after the first of each.
+    pub further: Option<&'a Ipv6Grant>,
     /// Empty for the default VRF.
     pub vrf: &'a str,
 }
@@ -230,10 +233,12 @@ impl SubscriberQuery {
         let is_whole = texts.iter().any(|text| self.equals_text(text)) || self.equals_text(login(call.user));
         if let Some(wanted) = &self.net {
             // Addresses are never matched as substrings: 10.0.0.1 must not find 10.0.0.15.
-            let overlaps = |net: &IpNet| net.contains(wanted) || wanted.contains(net);
+            let overlaps = |net: IpNet| net.contains(wanted) || wanted.contains(&net);
             let is_in_vrf = self.vrf.as_ref().is_none_or(|vrf| vrf == call.vrf);
-            return (is_whole || (is_in_vrf && call.networks.iter().flatten().any(overlaps)))
-                .then_some(MatchQuality::Whole);
+            let further =
+                call.further.iter().flat_map(|it| it.further_links.iter().chain(&it.further_delegated));
+            let mut networks = call.networks.into_iter().flatten().chain(further.filter_map(grant_row::net));
+            return (is_whole || (is_in_vrf && networks.any(overlaps))).then_some(MatchQuality::Whole);
         }
         match () {
             () if is_whole => Some(MatchQuality::Whole),

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use holdfast_cluster::NodeId;
+use holdfast_cluster::records::Ipv6Grant;
 use ipnet::{IpNet, Ipv6Net};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -34,6 +35,8 @@ pub struct TraceSubject {
     pub address: Option<IpAddr>,
     /// The subscriber's link prefix and delegated prefix, once assigned.
     pub prefixes: [Option<Ipv6Net>; 2],
+    /// Its other prefixes.
+    pub further: Option<Box<Ipv6Grant>>,
     /// Name of the session's VRF; empty for the default VRF.
     pub vrf: String,
 }
@@ -59,7 +62,8 @@ impl TraceSubject {
             },
             lac: &self.lac,
             vrf: &self.vrf,
-            networks: [lac, own, link, delegated],
+            further: self.further.as_deref(),
+            networks: [lac, own, link, delegated, None],
         };
         query.matches(&call).is_some()
     }

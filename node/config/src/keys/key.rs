@@ -222,7 +222,6 @@ impl<T: FieldValue> Key<T> {
 
     /// Records which release added the key, as that release's format version of the session table.
     /// `holdfast check` then lists the key as an obstacle to a rollback.
-    #[expect(dead_code, reason = "no key is newer than the previous release")]
     pub(crate) fn since(mut self, version: u32) -> Self {
         self.keys.iter_mut().for_each(|key| key.since = version);
         self

@@ -94,6 +94,7 @@ pub enum AddressingAttribute {
     StatefulPool,
     DelegatedPrefix,
     DelegatedPool,
+    AftrName,
     Dns {
         is_primary: bool,
     },
@@ -101,7 +102,34 @@ pub enum AddressingAttribute {
     Dns6 {
         is_primary: bool,
     },
+    Dns6List,
     Mtu,
+}
+
+impl AddressingAttribute {
+    /// The address family that the attribute is about, unless it applies to both.
+    pub const fn family(self) -> Option<Family> {
+        match self {
+            Self::Address
+            | Self::Netmask
+            | Self::Pool { .. }
+            | Self::Route
+            | Self::Dns { .. }
+            | Self::DnsList => Some(Family::V4),
+            Self::LineGroup | Self::Mtu => None,
+            Self::Route6
+            | Self::Address6
+            | Self::InterfaceId
+            | Self::LinkPrefix
+            | Self::LinkPool
+            | Self::StatefulPool
+            | Self::DelegatedPrefix
+            | Self::DelegatedPool
+            | Self::AftrName
+            | Self::Dns6 { .. }
+            | Self::Dns6List => Some(Family::V6),
+        }
+    }
 }
 
 /// Attributes about rate limits and filters.

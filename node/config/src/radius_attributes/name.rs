@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::sync::LazyLock;
 
 use super::Action;
+use super::Family;
 use super::dictionary::vendor::{CISCO, cisco};
 use super::dictionary::{self, attribute};
 use super::table::{self, AttributeGroup, INTERFACE_CONFIG, KnownAttribute};
@@ -69,10 +70,13 @@ impl AttributeName {
             pairs.filter(|(known, _)| split_key(known.key).1.eq_ignore_ascii_case(name))
         };
         let exact = same_name().find(|(known, _)| split_key(known.key).0 == protocol);
-        // A VRF, or a restriction that Holdfast cannot apply, means the same for IPv4 and IPv6.
-        let of_both_families =
-            || same_name().find(|(_, row)| matches!(row.action, Action::Vrf | Action::Unsupported(_)));
-        match exact.or_else(of_both_families) {
+        // A VRF, or a restriction that Holdfast cannot apply, means the same for IPv4 and IPv6. IOS XR writes the pairs
+        // that exist only for IPv6 without a protocol.
+        let is_unambiguous = |row: &AttributeGroup| match row.action {
+            Action::Network(kind) => kind.family() == Some(Family::V6) && !key.starts_with("ip:"),
+            action => matches!(action, Action::Vrf | Action::Unsupported(_)),
+        };
+        match exact.or_else(|| same_name().find(|(_, row)| is_unambiguous(row))) {
             _ if protocol == CiscoAvPairPrefix::Vpdn => Self::keyed(key),
             _ if name == split_key(INTERFACE_CONFIG).1 => Self::keyed(INTERFACE_CONFIG.to_owned()),
             Some((known, _)) => Self::keyed(known.key.to_owned()),

@@ -142,25 +142,32 @@ pub static TABLE: &[AttributeGroup] = rows! {
         "what Session-Octets-Limit counts: 0 total, 1 upload, 2 download, 3 or 4 each direction":
         unassigned(228, "Octets-Direction");
 
-    Action::Network(N::Address), "fixed IPv4 address": standard(a::FRAMED_IP_ADDRESS);
+    Action::Network(N::Address), "fixed IPv4 address": standard(a::FRAMED_IP_ADDRESS), pair("ip:addr");
     Action::Network(N::Netmask), "routes the network of the fixed address to the subscriber": standard(a::FRAMED_IP_NETMASK);
     Action::Network(N::Pool { is_standard: true }), "IPv4 pool": standard(a::FRAMED_POOL);
     Action::Network(N::Pool { is_standard: false }), "IPv4 pool, unless there is a Framed-Pool":
-        vsa(ERX, 2, "ERX-Address-Pool-Name"), pair("ip:addr-pool"), command!("peer default ip address pool");
+        vsa(ERX, 2, "ERX-Address-Pool-Name"), vsa(HUAWEI, 88, "Huawei-Framed-Pool"), pair("ip:addr-pool"), command!("peer default ip address pool");
     Action::Network(N::Route), "IPv4 route to the subscriber": standard(a::FRAMED_ROUTE), pair("ip:route");
-    Action::Network(N::Route6), "IPv6 route to the subscriber": standard(a::FRAMED_IPV6_ROUTE);
-    Action::Network(N::LinkPrefix), "the /64 of the link; a /128 is read as Framed-IPv6-Address":
-        standard(a::FRAMED_IPV6_PREFIX), vsa(ERX, 129, "ERX-IPv6-NdRa-Prefix");
+    Action::Network(N::Route6), "IPv6 route to the subscriber": standard(a::FRAMED_IPV6_ROUTE), pair("ipv6:route");
+    Action::Network(N::LinkPrefix), "IPv6 prefix of the link; a /64 is advertised, and a /128 is a single address":
+        standard(a::FRAMED_IPV6_PREFIX), vsa(ERX, 129, "ERX-IPv6-NdRa-Prefix"), pair("ipv6:prefix");
     Action::Network(N::LinkPool), "pool for the /64 of the link":
-        standard(a::FRAMED_IPV6_POOL), vsa(ERX, 157, "ERX-IPv6-NdRa-Pool-Name");
-    Action::Network(N::StatefulPool), "pool for the /64 of the link, if nothing else names one": standard(a::STATEFUL_IPV6_ADDRESS_POOL);
-    Action::Network(N::Address6), "the /64 of the link and the interface identifier":
-        standard(a::FRAMED_IPV6_ADDRESS), vsa(NOKIA, 99, "Alc-Ipv6-Address");
+        standard(a::FRAMED_IPV6_POOL), vsa(ERX, 157, "ERX-IPv6-NdRa-Pool-Name"), vsa(NOKIA, 181, "Alc-SLAAC-IPv6-Pool"),
+        pair("ipv6:addr-pool"), command!("peer default ipv6 pool");
+    Action::Network(N::StatefulPool), "pool for the /64 from which DHCPv6 leases the address":
+        standard(a::STATEFUL_IPV6_ADDRESS_POOL), pair("ipv6:stateful-ipv6-address-pool");
+    Action::Network(N::Address6), "single IPv6 address, leased by DHCPv6":
+        standard(a::FRAMED_IPV6_ADDRESS), vsa(NOKIA, 99, "Alc-Ipv6-Address"), vsa(HUAWEI, 158, "Huawei-Framed-IPv6-Address"),
+        pair("ipv6:addrv6");
     Action::Network(N::InterfaceId), "IPv6 interface identifier": standard(a::FRAMED_INTERFACE_ID);
-    Action::Network(N::DelegatedPrefix), "prefix delegated by DHCPv6": standard(a::DELEGATED_IPV6_PREFIX);
+    Action::Network(N::DelegatedPrefix), "prefix delegated by DHCPv6":
+        standard(a::DELEGATED_IPV6_PREFIX), pair("ipv6:delegated-prefix");
     Action::Network(N::DelegatedPool), "pool for the delegated prefix":
         standard(a::DELEGATED_IPV6_PREFIX_POOL), vsa(ERX, 161, "ERX-IPv6-Delegated-Pool-Name"),
-        vsa(MIKROTIK, 22, "Mikrotik-Delegated-IPv6-Pool");
+        vsa(MIKROTIK, 22, "Mikrotik-Delegated-IPv6-Pool"), vsa(NOKIA, 131, "Alc-Delegated-IPv6-Pool"),
+        vsa(HUAWEI, 191, "Huawei-Delegated-IPv6-Prefix-Pool"), pair("ipv6:delegated-ipv6-pool");
+    Action::Network(N::AftrName), "name of the DS-Lite tunnel endpoint, offered by DHCPv6":
+        standard(a::DS_LITE_TUNNEL_NAME), vsa(HUAWEI, 166, "Huawei-DS-Lite-Tunnel-Name");
     Action::Network(N::Dns { is_primary: true }), "first IPv4 DNS server":
         vsa(MICROSOFT, 28, "MS-Primary-DNS-Server"), vsa(ERX, 4, "ERX-Primary-Dns"), vsa(NOKIA, 9, "Alc-Primary-Dns"),
         vsa(HUAWEI, 135, "Huawei-Primary-DNS"), vsa(ASCEND, 135, "Ascend-Client-Primary-DNS"),
@@ -176,10 +183,12 @@ pub static TABLE: &[AttributeGroup] = rows! {
         vsa(ASCEND, 102, "Ascend-VRouter-Name"), vsa(REDBACK, 4, "Context-Name"), vsa(ACCEL_PPP, 1, "Accel-VRF-Name"),
         vsa(H3C, 104, "H3C-VPN-Instance"), vsa(ZTE, 4, "ZTE-Context-Name");
     Action::Network(N::DnsList), "IPv4 DNS servers": pair("ip:dns-servers");
-    Action::Network(N::Dns6 { is_primary: true }), "first IPv6 DNS server": vsa(ERX, 47, "ERX-Ipv6-Primary-Dns");
+    Action::Network(N::Dns6 { is_primary: true }), "first IPv6 DNS server":
+        vsa(ERX, 47, "ERX-Ipv6-Primary-Dns"), vsa(NOKIA, 105, "Alc-Ipv6-Primary-Dns");
     Action::Network(N::Dns6 { is_primary: false }), "IPv6 DNS server":
-        standard(a::DNS_SERVER_IPV6_ADDRESS), vsa(ERX, 48, "ERX-Ipv6-Secondary-Dns"), vsa(NOKIA, 105, "Alc-Ipv6-Primary-Dns"),
-        vsa(NOKIA, 106, "Alc-Ipv6-Secondary-Dns");
+        standard(a::DNS_SERVER_IPV6_ADDRESS), vsa(ERX, 48, "ERX-Ipv6-Secondary-Dns"), vsa(NOKIA, 106, "Alc-Ipv6-Secondary-Dns"),
+        vsa(HUAWEI, 154, "Huawei-DNS-Server-IPv6-address");
+    Action::Network(N::Dns6List), "IPv6 DNS servers": pair("ipv6:ipv6-dns-servers-addr"), pair("ipv6:dns-servers");
     Action::Network(N::Mtu), "largest IP packet to the subscriber": standard(a::FRAMED_MTU);
 
     Action::Service(S::FilterId), "name of a filter or policy, or rate limits as DOWN/UP in kbit/s": standard(a::FILTER_ID);
@@ -345,6 +354,7 @@ pub static TABLE: &[AttributeGroup] = rows! {
     Action::Ignore, "has no effect": vsa(MICROSOFT, 12, "MS-CHAP-MPPE-Keys"), vsa(MIKROTIK, 11, "Mikrotik-Mark-Id");
     Action::Harmless, "is not needed for the service":
         standard(a::FRAMED_ROUTING), standard(a::FRAMED_COMPRESSION), standard(a::PORT_LIMIT),
+        standard(a::ROUTE_IPV6_INFORMATION), pair("ipv6:ipv6-unnumbered"), command!("ipv6 unnumbered"),
         pair("ip:ip-unnumbered"), command!("ip unnumbered"), vsa(MICROSOFT, 30, "MS-Primary-NBNS-Server"),
         vsa(MICROSOFT, 31, "MS-Secondary-NBNS-Server"), vsa(WISPR, 1, "WISPr-Location-ID"), vsa(WISPR, 2, "WISPr-Location-Name"),
         vsa(WISPR, 3, "WISPr-Logoff-URL"), vsa(WISPR, 5, "WISPr-Bandwidth-Min-Up"), vsa(WISPR, 6, "WISPr-Bandwidth-Min-Down"),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 
+use holdfast_lns::rows::ipv6::LINK_LENGTH;
 use ipnet::{IpNet, Ipv6Net};
 
 use crate::keys::{KeyValueType, converted, default_from_keys, list, number, section, value};
@@ -11,8 +12,6 @@ use crate::model::Config;
 use crate::values::reserved_networks::NetIndex;
 use crate::{AddressSpace, UserConfig};
 
-/// The length of a link prefix. SLAAC supports only a /64 (RFC 4862 §5.5.3, RFC 4291 §2.5.1).
-pub const LINK_LENGTH: u8 = 64;
 /// Shortest prefix of a pool.
 const SHORTEST_PREFIX: u8 = 16;
 
@@ -189,10 +188,11 @@ fn outer_prefix(user: &UserPrefixes, net: IpNet) -> IpNet {
     user.delegated_prefix.map(IpNet::V6).filter(|outer| outer.contains(&net)).unwrap_or(net)
 }
 
-impl AddressSpace<'_> {
-    /// Like [`crate::unfit_prefix`], for any VRF.
-    pub fn prefix_error(self, prefix: Ipv6Net, link: bool) -> Option<String> {
-        length_or_address_error(&own_addresses(self), prefix, link)
+/// Why RADIUS cannot assign this prefix or single address, whatever the configuration.
+pub fn unfit_prefix(prefix: Ipv6Net) -> Option<String> {
+    match prefix.prefix_len() {
+        ..SHORTEST_PREFIX => Some(format!("it is larger than a /{SHORTEST_PREFIX}")),
+        _ => (!is_unicast(prefix)).then(|| "it is neither global unicast nor unique local".to_owned()),
     }
 }
 

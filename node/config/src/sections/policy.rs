@@ -1,10 +1,11 @@
-//! `[[policy]]`: the rate limits, filters and timeouts of a product.
+//! `[[policy]]`: the rate limits, filters, timeouts and IPv6 options of a product.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
 use holdfast_dataplane::bond::BondMode;
 use holdfast_dataplane::rate::{OVERHEAD_MAX, RATE_MAX};
+use holdfast_lns::ipv6::cpe_options::{CpeOptions, DhcpOption, DomainName, Nat64Prefix};
 use holdfast_lns::line_percent_and_overhead::{LineRatePolicy, LineType};
 
 use super::filter::FILTERS_MAX;
@@ -70,6 +71,16 @@ section! {
         /// Whether traffic above the rate limit is queued or dropped. Policing needs far less CPU, but suits
         /// only lines that are much faster than the limit. A reload applies it to existing sessions.
         rate_mode: RateMode = value().default("shape"),
+        /// With `false`, a login with this policy gets no IPv4 address, unless RADIUS or its `[[user]]` names an address
+        /// or a pool.
+        ipv4: bool = value().default(true).since(18),
+        /// The DNS name of the [DS-Lite](ipv6.md#ipv4-as-a-service) tunnel endpoint, which DHCPv6 offers.
+        aftr_name: Option<DomainName> = value().example("aftr.isp.example").optional("none").since(18).public(),
+        /// The NAT64 prefix, which Router Advertisements announce: a /96, /64, /56, /48, /40 or /32.
+        nat64_prefix: Option<Nat64Prefix> = value().example("64:ff9b::/96").optional("none").since(18).public(),
+        /// [Further DHCPv6 options](ipv6.md#other-dhcpv6-options), each as `NUMBER TYPE VALUE`. Together with `aftr_name`,
+        /// they may have 512 bytes.
+        dhcpv6_options: Vec<DhcpOption> = list().example("24 domain isp.example").default("").since(18).withheld(),
     }
 }
 
@@ -139,6 +150,13 @@ impl PolicyConfig {
         }
     }
 
+    /// What the CPE is told about the ISP's services, if anything.
+    pub fn cpe_options(&self) -> Option<CpeOptions> {
+        let (aftr_name, dhcp) = (self.aftr_name.clone(), self.dhcpv6_options.clone());
+        Some(CpeOptions { aftr_name, nat64_prefix: self.nat64_prefix, dhcp })
+            .filter(|it| *it != CpeOptions::default())
+    }
+
     /// Whether it has `rate_mode = "police"`.
     pub fn polices(&self) -> bool {
         self.rate_mode == RateMode::Police
@@ -149,6 +167,24 @@ impl PolicyConfig {
         self.line_rates().iter().any(LineRatePolicy::is_set)
     }
 }
+
+macro_rules! parsed_from_text {
+    ($($type:ty),*) => {$(
+        impl Scalar for $type {
+            fn from_raw(raw: &RawValue) -> Result<Self, String> {
+                raw.text()?.parse()
+            }
+
+            fn show(&self) -> Option<String> {
+                Some(self.to_string())
+            }
+        }
+
+        crate::digest_text::digest_texts! { $type => |it| it.to_string(); }
+    )*};
+}
+
+parsed_from_text!(DomainName, Nat64Prefix, DhcpOption);
 
 /// A rate in bit/s, written as `512k`, `10M`, `1G` or a plain number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -205,6 +241,12 @@ pub(crate) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
         if timeout.subsec_nanos() > 0 {
             s.add_error(key, "must be a whole number of seconds");
         }
+    }
+    let options = policy.cpe_options().unwrap_or_default().dhcp_options(None);
+    let (bytes, limit) =
+        (options.iter().map(|option| 4 + option.value.len()).sum::<usize>(), CpeOptions::DHCP_BYTES_MAX);
+    if bytes > limit {
+        s.add_error("dhcpv6_options", format!("needs {bytes} bytes in a reply; the limit is {limit}"));
     }
     let count = policy.filters.len();
     if count > FILTERS_MAX {

@@ -298,6 +298,7 @@ impl SessionEngine {
         let ((data, traffic), last_rx) = (self.poll_traffic(core.row()), self.poll_last_received());
         let survived = catch_panic(|| {
             core.set_carried(carried);
+            core.set_ipv6_offer(|row| self.shard.shared.ipv6_offer(row));
             core.note_reports(reported_until);
             if let Some(at) = last_rx {
                 core.note_heard(at);

@@ -17,8 +17,10 @@ use holdfast_aaa::{
     AttributeCounts, Filters, LocalUsers, Policies, Pools, PrefixAllocator, UnknownPolicyCounts,
 };
 use holdfast_api::{PoolStatus, PrefixPoolStatus};
+use holdfast_cluster::limits::IPV6_VERSION;
 use holdfast_cluster::limits::{OUTBOX_MAX, SESSIONS_MAX};
 use holdfast_cluster::liveness::isolation;
+use holdfast_cluster::records::SessionRow;
 use holdfast_cluster::{Generation, Table};
 use holdfast_config::Config;
 use holdfast_dataplane::vrf::PerVrf;
@@ -27,6 +29,7 @@ use holdfast_lns::admission::redial_throttle::LoginThrottle;
 use holdfast_lns::admission::sccrq_queue::WAITING_MAX;
 use holdfast_lns::admission::{AdmissionLimits, TunnelAdmission};
 use holdfast_lns::dialling::lns_health_and_hold_down::EndpointHealth;
+use holdfast_lns::ipv6::Ipv6Offer;
 use holdfast_lns::ipv6::dhcp6::Duid;
 use holdfast_members::ClusterView;
 use holdfast_members::pending_handovers::GroupHandovers;
@@ -190,6 +193,14 @@ impl std::ops::Deref for ControlPlaneState {
 }
 
 impl ControlPlaneState {
+    /// What Router Advertisements and DHCPv6 offer to a session beside the values in its row.
+    pub fn ipv6_offer(&self, row: &SessionRow) -> Ipv6Offer {
+        Ipv6Offer {
+            leases_addresses: self.table.published().version() >= IPV6_VERSION,
+            options: self.subscribers.policies.load().cpe_options(&row.grant).cloned(),
+        }
+    }
+
     /// The time up to which the other nodes have reported their traffic counts; see
     /// [`ClusterView::traffic_reported_until`]. It must be read before the counters.
     pub fn traffic_reported_until(&self) -> Duration {

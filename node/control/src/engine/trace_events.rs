@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
-use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_api::support::{
     AccessLineIds, TraceEvent, TraceSubject, TracedControlMessage, data_message, disconnect_reasons,
     frame_in_words, frame_without_secrets,
 };
 use holdfast_cluster::records::{Reason, SessionRow};
 use holdfast_io::packet_capture::CapturedPacket;
+use holdfast_lns::rows::ipv6;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial, Session};
 use holdfast_ppp::frame;
@@ -54,11 +54,12 @@ impl SessionEvent<'_> {
 }
 
 fn describe_grant(grant: &AuthorizedLogin) -> String {
-    let networks = [grant.link_prefix, grant.delegated_prefix].into_iter().flatten();
+    let networks = grant.prefixes.iter().map(|(_, net)| net);
     let address = grant.address.map(|address| address.to_string());
     let mut what: Vec<String> = address.into_iter().chain(networks.map(|net| net.to_string())).collect();
     let policy = &grant.profile.grant.service.policy;
     what.extend((!policy.is_empty()).then(|| format!("policy {policy}")));
+    what.extend(grant.profile.withheld.iter().map(|it| format!("without {} ({})", it.value, it.detail)));
     what.join(", ")
 }
 
@@ -248,7 +249,8 @@ fn subscriber(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) ->
         user: row.user().unwrap_or_default().to_vec(),
         calling_number: row.calling_number.clone(),
         address: row.grant.ipv4_address().map(IpAddr::V4),
-        prefixes: prefixes_of_row(row),
+        prefixes: ipv6::first_prefixes(&row.grant),
+        further: row.grant.ipv6.clone(),
         vrf: row.id().map(|session| shared.directory.vrfs().name((tunnel, session))).unwrap_or_default(),
         ..subject(shared, tunnel)
     }

@@ -34,8 +34,11 @@ use self::stored::StoredCountdown;
 use super::member_rpc::{MemberRequest, MemberRpc};
 use crate::NodeBackend;
 
-/// The labels of the metric `finalization_waiting`. No feature of this release waits for a finalization.
-const FEATURES: [&str; 9] = [
+/// The features that wait for the finalization of this release's table version.
+const WAITING_FEATURES: [&str; 3] = ["dhcpv6-addresses", "several-ipv6-prefixes", "ds-lite-tunnel-name"];
+
+/// The labels of the metric `finalization_waiting` for features that wait no longer.
+const EARLIER_FEATURES: [&str; 9] = [
     "ride-through",
     "backup-lines",
     "bonding",
@@ -102,7 +105,9 @@ impl UpgradeFinalizer {
             survey(&all).await.map_err(|blocker| refusal(ErrorCode::Unavailable, blocker.to_string()))?;
             raise_table_version(&all.backend, "operator").await?;
         }
-        Ok(Finalized { previous_version, table_version: COMMAND_VERSION, features: Vec::new() })
+        let features =
+            WAITING_FEATURES.iter().filter(|_| previous_version < COMMAND_VERSION).map(ToString::to_string);
+        Ok(Finalized { previous_version, table_version: COMMAND_VERSION, features: features.collect() })
     }
 
     /// This node's answer in a survey.
@@ -135,7 +140,7 @@ impl UpgradeFinalizer {
             remaining_seconds,
             deadline_unix_s: remaining_seconds.map(|time| clock::unix().as_secs().saturating_add(time)),
             reason: remaining.err().unwrap_or_default(),
-            waiting_features: Vec::new(),
+            waiting_features: WAITING_FEATURES.map(String::from).into(),
             is_new_cluster: self.state().stored.is_founder,
         })
     }
@@ -147,9 +152,14 @@ impl UpgradeFinalizer {
         let pending = pending.unwrap_or_default();
         let help = "When the upgrade is finalized automatically, in Unix seconds; 0 if there is no deadline.";
         out.gauge("finalization_deadline_timestamp_seconds", help, &[], pending.deadline_unix_s.unwrap_or(0));
-        for name in FEATURES {
+        for name in WAITING_FEATURES.into_iter().chain(EARLIER_FEATURES) {
             let help = "1 while this feature waits for the finalization of an upgrade.";
-            out.gauge("finalization_waiting", help, &[("feature", name)], 0);
+            out.gauge(
+                "finalization_waiting",
+                help,
+                &[("feature", name)],
+                u8::from(pending.waiting_features.iter().any(|it| it == name)),
+            );
         }
     }
 

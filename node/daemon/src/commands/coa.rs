@@ -332,7 +332,12 @@ async fn execute_request(
         return Err(RequestError::Unknown("this node has not caught up with the session table"));
     }
     let (is_exact, has_network) = (wanted.is_exact(), wanted.has_network());
-    let mut found = find_sessions(shared, client, wanted, vrfs.clone(), request.is_disconnect()).await;
+    let repeated = wanted.with_repeated_ipv6(shared.config.load().login.ipv6);
+    let find = |wanted| find_sessions(shared, client, wanted, vrfs.clone(), request.is_disconnect());
+    let mut found = find(wanted).await;
+    if let Some(wanted) = repeated.filter(|_| found.is_empty()) {
+        found = find(wanted).await;
+    }
     vrfs.check(shared.directory.vrfs(), &found, has_network)?;
     if !is_exact {
         drop_later_sessions(shared, request, &mut found, until).await?;

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_api::support::disconnect_reasons;
-use holdfast_api::support::walled_garden::denies_by_default;
 use holdfast_api::{Diagnosis, DropCount, LineQuality, Problem, SessionInfo, Unserved};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::Reason;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::filter::FilterSet;
+use holdfast_dataplane::filter::walled_garden::denies_by_default;
 use holdfast_lns::rows;
 use holdfast_members::diagnostic_queries::{DiagnosticQuery, SessionDiagnostics};
 use holdfast_ppp::Ncp;
@@ -99,6 +99,9 @@ pub(crate) async fn add_to_sessions(
         examine_filters(process, info, &mut diagnosis);
         let own = TunnelId::new(info.tunnel_id).zip(SessionId::new(info.session_id));
         let facts = own.and_then(|(tunnel, session)| shared.directory.session(tunnel, session));
+        if let Some(facts) = &facts {
+            diagnosis.ipv6 = super::ipv6::diagnosis(shared, &facts.row, &observed);
+        }
         diagnosis.is_ipcp_down =
             info.address.is_some() && facts.is_some_and(|facts| !rows::is_ncp_open(&facts.row, Ncp::Ipcp));
         if let Some(own) = own {

@@ -14,7 +14,8 @@ use holdfast_dataplane::rate::Direction;
 use holdfast_dataplane::rate::division::RatePart;
 use holdfast_io::clock;
 use holdfast_io::tasks::Task;
-use holdfast_lns::rows::session_kind::is_connecting;
+use holdfast_lns::ipv6::CpeRequests;
+use holdfast_lns::rows::session_kind::{SessionKind, is_connecting};
 use holdfast_lns::session::CallSetupProgress;
 use holdfast_members::diagnostic_queries::{
     DiagnosticQuery, DiagnosticReply, DroppedPacketCount, ReceivedQuery, SessionDiagnostics,
@@ -121,10 +122,15 @@ async fn find_connecting_calls(
 async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDiagnostics> {
     let directory = &shared.directory;
     let is_ours = |tunnel: &TunnelId| shared.table.published().owns(*tunnel);
-    let is_pending = |ids: &SessionIds| {
-        is_ours(&ids.0) && directory.session(ids.0, ids.1).is_some_and(|facts| is_connecting(&facts.row))
+    let is_pending =
+        |ids: &SessionIds| directory.session(ids.0, ids.1).is_some_and(|facts| is_connecting(&facts.row));
+    let has_actor = |ids: &SessionIds| {
+        let is_terminated = |row: &_| matches!(SessionKind::of(row), SessionKind::Terminated);
+        is_ours(&ids.0)
+            && (is_pending(ids)
+                || directory.session(ids.0, ids.1).is_some_and(|facts| is_terminated(&facts.row)))
     };
-    let mut progress = progress(shared, sessions.iter().copied().filter(is_pending).collect()).await;
+    let mut progress = progress(shared, sessions.iter().copied().filter(has_actor).collect()).await;
     let both_legs = sessions.iter().flat_map(|ids| [Some(*ids), directory.other_leg(*ids)]);
     let overdue = overdue(shared, both_legs.flatten().map(|ids| ids.0).filter(is_ours).collect()).await;
     let overdue = |ids: SessionIds| overdue.get(&ids.0).copied().map_or(0, u32::from);
@@ -134,11 +140,16 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
     };
     let observe = |ids: &SessionIds| {
         let (next, progress) = (directory.other_leg(*ids), progress.remove(ids));
+        let (ipv6, progress) =
+            (progress.as_ref().map(|known| known.ipv6), progress.filter(|_| is_pending(ids)));
         // Include a switched session's call to the next LNS, because packets from that LNS are counted there.
         let legs = [Some(*ids), next].into_iter().flatten();
         let undecodable = legs.clone().find_map(|leg| directory.undecodable().of_session(leg));
         SessionDiagnostics {
             streak: None,
+            asked_for: ipv6.iter().flat_map(CpeRequests::keys).map(str::to_owned).collect(),
+            dhcpv6: ipv6.map_or("", |asked| asked.dhcp.key()).to_owned(),
+            unrequested_option: ipv6.and_then(|asked| asked.unrequested_option).map(u32::from),
             session: pack_session_ids(*ids),
             unserved: undecodable.map(|what| UnservedSessionReport {
                 node: shared.table.published().me().get(),

@@ -170,7 +170,12 @@ fn redacted_diagnosis(mut full: Diagnosis) -> Diagnosis {
     if let Some(problem) = &mut full.problem {
         redact_cause(&mut problem.cause);
     }
+    for withheld in full.ipv6.withheld.iter_mut().filter(|withheld| withheld.cause == "in_use") {
+        // The detail names the other subscriber.
+        withheld.detail = "it overlaps a network of another session".to_owned();
+    }
     Diagnosis {
+        ipv6: full.ipv6,
         phase: full.phase,
         problem: full.problem,
         dropped: full.dropped,
@@ -204,6 +209,18 @@ fn not_found(id: TunnelOrSessionId) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn withheld_prefix_is_shown_without_the_other_subscriber() {
+        let mut full = Diagnosis::default();
+        full.ipv6.withheld = vec![holdfast_api::WithheldValue {
+            value: "2001:db8::/56".into(),
+            cause: "in_use".into(),
+            detail: "in use by bob".into(),
+        }];
+        let text = redacted_diagnosis(full).ipv6.withheld[0].text();
+        assert!(text.contains("2001:db8::/56") && !text.contains("bob"), "{text}");
+    }
 
     #[test]
     fn address_conflict_does_not_name_the_other_subscriber() {

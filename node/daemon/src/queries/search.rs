@@ -78,7 +78,7 @@ fn tunnels(shared: &NodeHandles, query: &SubscriberQuery, quality: MatchQuality)
     shared.directory.tunnels_where(|facts| {
         let lac = SearchableCallFields {
             lac: &facts.host_name,
-            networks: [Some(facts.peer.ip().into()), None, None, None],
+            networks: [Some(facts.peer.ip().into()), None, None, None, None],
             ..SearchableCallFields::default()
         };
         query.matches(&lac) == Some(quality)

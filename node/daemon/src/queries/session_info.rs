@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use crate::watchers::path_mtu_poll_and_warning;
-use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_aaa::radius::quota;
 use holdfast_accounting::CounterCheckpoint;
 use holdfast_api::support::AccessLineIds;
@@ -13,6 +12,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::quotas;
 use holdfast_dataplane::rate::{AggregateMembership, Medium, RateLimit};
 use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
+use holdfast_lns::rows::ipv6::{PrefixKind, of_kind};
 use holdfast_lns::rows::mppe;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::{access_line, rows};
@@ -39,7 +39,9 @@ pub(crate) fn build(
     let (lac, facts) = (shared.directory.tunnel(tunnel), shared.directory.session(tunnel, session));
     let ppp = row.ppp.as_ref().filter(|_| row.is_open());
     let ipv6 = rows::is_ncp_open(row, Ncp::Ipv6cp);
-    let prefixes = if ipv6 { prefixes_of_row(row) } else { SessionPrefixes::default() };
+    let [mut links, mut delegated] = [PrefixKind::Link, PrefixKind::Delegated]
+        .map(|kind| of_kind(&row.grant, kind).filter(|_| ipv6).map(|prefix| prefix.to_string()));
+    let leased = ipv6.then(|| shared.engine.ipv6_offer(row).addresses(row));
     let method = ppp.and_then(|ppp| rows::auth_method(ppp.auth_method)).map(config_method);
     let service = ppp.map(|_| row.grant.service.clone()).unwrap_or_default();
     let line = AccessLineIds::of(row);
@@ -87,8 +89,11 @@ pub(crate) fn build(
         pseudowire: pseudowire_info((tunnel, session), row),
         user: row.user().map_or_else(String::new, names::text),
         address: ppp.and_then(|_| row.grant.ipv4_address()).map(|address| address.to_string()),
-        link_prefix: prefixes[0].map(|prefix| prefix.to_string()),
-        delegated_prefix: prefixes[1].map(|prefix| prefix.to_string()),
+        link_prefix: links.next(),
+        delegated_prefix: delegated.next(),
+        further_link_prefixes: links.collect(),
+        further_delegated_prefixes: delegated.collect(),
+        ipv6_addresses: leased.iter().flatten().map(ToString::to_string).collect(),
         state: holdfast_table::indexes::session_counts::state(row).into(),
         calling_number: names::text(&row.calling_number),
         called_number: names::text(&row.called_number),

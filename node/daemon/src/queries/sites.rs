@@ -6,8 +6,8 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_config::SiteConfig;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::sites::{self, OutgoingCallTunnels};
+use holdfast_lns::rows;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_lns::{ipv6, rows};
 
 /// Returns the status of all sites, in the order of the configuration.
 pub(crate) fn list(shared: &NodeHandles, elapsed_ms: u64) -> Vec<SiteInfo> {
@@ -66,7 +66,7 @@ fn info(
 fn with_session_details(info: SiteInfo, row: &SessionRow, elapsed_ms: u64) -> SiteInfo {
     let [address, far_address] =
         rows::ipv4_addresses(row).map(|end| end.map_or_else(String::new, |end| end.to_string()));
-    let prefix = SessionKind::of(row).site().and_then(|site| ipv6::to_ipv6_net(site.delegated.as_ref()));
+    let prefix = SessionKind::of(row).site().and_then(|site| rows::ipv6::to_net(site.delegated.as_ref()?));
     let open = row.ppp.as_ref().filter(|_| row.is_open());
     SiteInfo {
         address,

@@ -63,7 +63,9 @@ pub(crate) fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (
         subscribers: Some(redial.backlog.total().into()),
         ..Code::MassRedial.with(redial.to_string())
     });
-    let of_cluster = Vec::from_iter(redial.into_iter().chain(unverified::outage_sessions(shared)));
+    let of_cluster = Vec::from_iter(
+        redial.into_iter().chain(unverified::outage_sessions(shared)).chain(super::ipv6::conditions(shared)),
+    );
     let texts = all.iter().chain(&of_cluster).chain(&outages).map(|cond| cond.text.clone()).collect();
     all.extend(shared.members.iter().flat_map(|members| status::certificate_conditions(&config, members)));
     all.iter_mut().for_each(|cond| cond.node = config.node.id.get());

@@ -351,6 +351,7 @@ pub(crate) fn past_call(record: &CallRecord) -> PastCall {
         address: record.address().map(|address| address.to_string()),
         link_prefix,
         delegated_prefix,
+        ipv6_address: record.ipv6_address().map(|address| address.to_string()),
         rx_octets: record.rx_octets,
         tx_octets: record.tx_octets,
         mru: record.mru,

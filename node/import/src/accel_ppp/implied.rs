@@ -55,6 +55,15 @@ const NOTES: &[ConditionalNote] = &[
          assigns that prefix, unless [aaa] ignore_attributes lists the attribute",
     ),
     (
+        "[modules] ipv6_dhcp",
+        |old| {
+            old.modules.has("ipv6_dhcp")
+                && !matches!(old.settings.peek("ppp", "ipv6"), None | Some("deny" | "0"))
+        },
+        "with it, accel-ppp gave addresses only by DHCPv6. Holdfast also lets the CPE form an address from its /64 by \
+         SLAAC, and leases another one than accel-ppp did, unless RADIUS sends Framed-Interface-Id or Framed-IPv6-Address",
+    ),
+    (
         "[ppp] ipv6-peer-intf-id",
         |old| {
             !matches!(old.settings.peek("ppp", "ipv6"), None | Some("deny" | "0"))

@@ -49,13 +49,14 @@ const CHANGES: &[UnsupportedOptions] = &[
     (
         "ipv6-dhcp",
         &["aftr-gw"],
-        "subscribers get no AFTR name by DHCPv6, so DS-Lite is not configured automatically",
+        "subscribers get no AFTR name for DS-Lite until you set aftr_name in their [[policy]], such as that of \
+         [aaa] default_policy",
     ),
-    ("ipv6-dns", &["dnssl"], "subscribers get no DNS search list"),
+    ("ipv6-dns", &["dnssl"], crate::notes::NO_SEARCH_LIST),
     (
         "ipv6-nd",
         &["AdvManagedFlag"],
-        "subscribers form their address by SLAAC; DHCPv6 only delegates prefixes",
+        "Holdfast sets the M flag whenever DHCPv6 has an address or a prefix for the subscriber",
     ),
     ("ipv6-pool", &["attr-address", "attr-prefix", "vendor"], POOL6_ATTRIBUTE),
     ("ipv6-pool", &["gw-ip6-address"], "Holdfast has only a link-local address on a subscriber's link"),

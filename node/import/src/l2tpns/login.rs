@@ -15,6 +15,9 @@ const ONE_IPV6_PREFIX: &str = "subscribers get no IPv6 address from this prefix:
                                among all sessions, but Holdfast gives each session its own /64. Set \
                                link_prefixes of the [[pool]] to a shorter prefix, such as a /48, and \
                                [login] link_pool = \"default\"";
+const IPV6_ATTRIBUTES: &str = "l2tpns also delegated each Framed-IPv6-Route by DHCPv6. Holdfast only routes it, so send \
+                               Delegated-IPv6-Prefix for a CPE that must learn its prefix. A Framed-IPv6-Address is leased \
+                               by DHCPv6 as before, but its /64 is no longer advertised unless Framed-IPv6-Prefix has it";
 
 impl UnconvertedVariables<'_> {
     /// Writes `[login]` and `[ppp] address_conflict`.
@@ -37,7 +40,10 @@ impl UnconvertedVariables<'_> {
         let conflict = self.draft.section("ppp").set("address_conflict", ValueWithOrigin::own("replace"));
         conflict.remark("l2tpns gives an address to the new session, even if another user has it.");
         match self.take("ipv6_prefix").filter(|prefix| prefix.value != "::") {
-            Some(prefix) => self.draft.warn(prefix.origin, ONE_IPV6_PREFIX),
+            Some(prefix) => {
+                self.draft.warn(prefix.origin, ONE_IPV6_PREFIX);
+                self.draft.warn(SourceLocation::default_of("IPv6 attributes from RADIUS"), IPV6_ATTRIBUTES);
+            }
             None => {
                 let ipv6 = self.draft.section("login").set("ipv6", ValueWithOrigin::own(false));
                 ipv6.remark("l2tpns negotiates no IPv6 without ipv6_prefix.");

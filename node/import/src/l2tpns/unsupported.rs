@@ -25,7 +25,7 @@ const CHANGES: &[UnsupportedNames] = &[
         "tunnels to other LNSs use the port of [node] listen as their source port; check the firewalls on \
          the path",
     ),
-    (&["default_ipv6_domain_list"], "subscribers get no DNS search list"),
+    (&["default_ipv6_domain_list"], crate::notes::NO_SEARCH_LIST),
     (
         &["disable_no_spoof"],
         "Holdfast always drops packets whose source address does not belong to the subscriber; a network \

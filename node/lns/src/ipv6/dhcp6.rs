@@ -1,23 +1,22 @@
-//! DHCPv6 server for one subscriber's link (RFC 8415): prefix delegation and DNS servers. The client is in
+//! DHCPv6 server for one subscriber's link (RFC 8415): addresses, prefix delegation and options. The client is in
 //! [`client`].
 //!
 //! ```text
 //!  | message type | transaction id (3) |  then options:  | code (2) | length (2) | value |
 //! ```
 //!
-//! The server stores no leases. A session has one prefix for its whole duration, stored in its row, so every
-//! node gives the same replies, even to a Renew after a failover. The server selects the first IA_PD that
-//! contains the session's prefix, or else the first IA_PD:
+//! The server stores no leases. A session has the same addresses and prefixes for its whole duration, and they follow
+//! from its row, so every node gives the same replies, even to a Renew after a failover. Of the IA_NAs, and of the IA_PDs,
+//! the server selects the first that already has one of the session's networks, or else the first:
 //!
-//! | Message | The selected IA_PD gets | Other IA_PDs get |
+//! | Message | The selected IA gets | Other IAs get |
 //! |---|---|---|
-//! | Solicit, Request | the prefix | status NoPrefixAvail |
-//! | Renew, Rebind | the prefix | status NoBinding |
-//! | Release, Decline | nothing: the session keeps the prefix | nothing |
+//! | Solicit, Request | all addresses, or all prefixes | status NoAddrsAvail or NoPrefixAvail |
+//! | Renew, Rebind | the same | status NoBinding |
+//! | Release, Decline | nothing: the session keeps its networks | nothing |
 //!
-//! Any other prefix in a Renew or Rebind is revoked with lifetimes of zero. The server assigns no addresses
-//! (IA_NA, IA_TA: NoAddrsAvail), because subscribers use SLAAC. Messages are validated according to
-//! RFC 8415 §16.
+//! Any other address or prefix in a Renew or Rebind is revoked with lifetimes of zero. There are no temporary addresses
+//! (IA_TA). Messages are validated according to RFC 8415 §16.
 
 mod client;
 mod options;
@@ -27,12 +26,15 @@ use std::net::Ipv6Addr;
 use ipnet::Ipv6Net;
 
 use self::options::{MessageBuilder, Options, code, status};
+use super::cpe_options::DhcpOption;
 use super::ra::{PREFERRED_LIFETIME_S, VALID_LIFETIME_S};
+use super::{CpeRequests, DhcpProgress};
+use crate::rows::ipv6::is_address;
 
 pub use client::Client;
 
-/// Maximum size of a reply in bytes: the minimum IPv6 MTU less the IPv6 and UDP headers. IAs that do not fit
-/// are omitted.
+/// Maximum size of a reply in bytes: the minimum IPv6 MTU less the IPv6 and UDP headers. IAs and options that
+/// do not fit are omitted.
 pub const REPLY_BYTES_MAX: usize = 1280 - 48;
 
 /// Valid lengths of a client's DUID, in octets (RFC 8415 §11.1).
@@ -67,16 +69,20 @@ impl Duid {
 }
 
 /// The values from which the server builds its replies for one session.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Server<'a> {
     /// The server's identifier.
     pub duid: Duid,
-    /// The prefix delegated to the subscriber.
-    pub delegated: Option<Ipv6Net>,
-    /// The prefix of the link.
-    pub link: Option<Ipv6Net>,
+    /// The addresses leased to the subscriber.
+    pub addresses: &'a [Ipv6Addr],
+    /// The prefixes delegated to the subscriber.
+    pub delegated: &'a [Ipv6Net],
+    /// The networks of the link.
+    pub links: &'a [Ipv6Net],
     /// DNS servers.
     pub dns: &'a [Ipv6Addr],
+    /// The options for a client that requests them.
+    pub options: &'a [DhcpOption],
 }
 
 /// Why a message is discarded without a reply.
@@ -107,11 +113,15 @@ struct ClientMessage<'a> {
     options: Options<'a>,
 }
 
-/// Builds the reply to a subscriber's message.
+/// Builds the reply to a subscriber's message, and notes in `asked` what the message asks for.
 ///
 /// # Errors
 /// The message must be discarded without a reply.
-pub fn build_reply(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, DiscardReason> {
+pub fn build_reply(
+    server: &Server<'_>,
+    octets: &[u8],
+    asked: &mut CpeRequests,
+) -> Result<Vec<u8>, DiscardReason> {
     let request = ClientMessage::parse(octets).ok_or(DiscardReason::Malformed)?;
     request.check_identifiers(server)?;
     let rapid = request.kind == message::SOLICIT && request.options.find(code::RAPID_COMMIT).is_some();
@@ -119,6 +129,7 @@ pub fn build_reply(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, Discar
         message::SOLICIT if !rapid => message::ADVERTISE,
         _ => message::REPLY,
     };
+    request.note(server, kind, asked);
     let mut reply = MessageBuilder::new(kind, request.transaction);
     if let Some(client) = request.client {
         reply.option(code::CLIENT_ID, client);
@@ -135,10 +146,14 @@ pub fn build_reply(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, Discar
             }
             write_dns_servers(server, &request, &mut reply);
             write_associations(server, &request, &mut reply);
+            write_options(server, &request, &mut reply);
         }
-        message::INFORMATION_REQUEST => write_dns_servers(server, &request, &mut reply),
+        message::INFORMATION_REQUEST => {
+            write_dns_servers(server, &request, &mut reply);
+            write_options(server, &request, &mut reply);
+        }
         message::CONFIRM => {
-            let on_link = request.are_addresses_on_link(server.link).ok_or(DiscardReason::NotForUs)?;
+            let on_link = request.are_addresses_on_link(server.links).ok_or(DiscardReason::NotForUs)?;
             reply.status(if on_link { status::SUCCESS } else { status::NOT_ON_LINK });
         }
         _ => reply.status(status::SUCCESS),
@@ -187,22 +202,47 @@ impl<'a> ClientMessage<'a> {
         self.options.all().filter_map(|(code, value)| IdentityAssociation::parse(code, value))
     }
 
-    /// Returns the IAID of the IA_PD that gets the prefix.
-    fn select_ia_pd(&self, delegated: Ipv6Net) -> Option<[u8; 4]> {
-        let mut prefixes = self.associations().filter(|ia| ia.code == code::IA_PD);
-        let names = |ia: &IdentityAssociation<'_>| ia.prefixes().any(|prefix| prefix == delegated);
-        let first = self.associations().find(|ia| ia.code == code::IA_PD);
-        prefixes.find(names).or(first).map(|ia| ia.id)
+    /// Whether the Option Request option lists this code.
+    fn requests(&self, code: u16) -> bool {
+        let codes = self.options.find(code::OPTION_REQUEST).unwrap_or_default();
+        codes.as_chunks().0.contains(&code.to_be_bytes())
+    }
+
+    /// Returns the position of the IA that gets the session's networks of this kind.
+    fn select(&self, code: u16, leased: &[Ipv6Net]) -> Option<usize> {
+        let all = || self.associations().enumerate().filter(|(_, ia)| ia.code == code && !leased.is_empty());
+        let known = all().find(|(_, ia)| ia.networks().any(|net| leased.contains(&net)));
+        known.or_else(|| all().next()).map(|(at, _)| at)
+    }
+
+    /// A CPE may run one client for its address and another for its prefix, so the requests add up.
+    fn note(&self, server: &Server<'_>, reply_kind: u8, asked: &mut CpeRequests) {
+        let progress = match self.kind {
+            message::CONFIRM => return,
+            message::RELEASE | message::DECLINE => return asked.dhcp = DhcpProgress::Released,
+            message::INFORMATION_REQUEST if asked.address || asked.prefix => asked.dhcp,
+            message::INFORMATION_REQUEST => DhcpProgress::Stateless,
+            _ if reply_kind == message::ADVERTISE => DhcpProgress::Soliciting,
+            _ => DhcpProgress::Bound,
+        };
+        let is_first = matches!(asked.dhcp, DhcpProgress::Unknown | DhcpProgress::Silent);
+        if is_first || asked.unrequested_option.is_some() {
+            let mut offered = server.options.iter().map(|option| option.code);
+            asked.unrequested_option = offered.find(|code| !self.requests(*code));
+        }
+        asked.address |= self.associations().any(|ia| ia.code == code::IA_NA);
+        asked.prefix |= self.associations().any(|ia| ia.code == code::IA_PD);
+        asked.dhcp = progress;
     }
 
     /// Returns whether all the client's addresses are on this link, or `None` if the message lists no
     /// address.
-    fn are_addresses_on_link(&self, link: Option<Ipv6Net>) -> Option<bool> {
+    fn are_addresses_on_link(&self, links: &[Ipv6Net]) -> Option<bool> {
         let mut any = false;
         let mut all = true;
         for address in self.associations().flat_map(|ia| ia.addresses()) {
             any = true;
-            all &= link.is_some_and(|link| link.contains(&address));
+            all &= links.iter().any(|link| link.contains(&address));
         }
         any.then_some(all)
     }
@@ -234,44 +274,44 @@ impl<'a> IdentityAssociation<'a> {
         let addresses = self.options.all().filter(|(code, _)| *code == code::IA_ADDRESS);
         addresses.filter_map(|(_, value)| Some(Ipv6Addr::from(*value.first_chunk::<16>()?)))
     }
+
+    /// The prefixes of an IA_PD, or the addresses of another IA.
+    fn networks(self) -> impl Iterator<Item = Ipv6Net> + use<'a> {
+        let is_pd = self.code == code::IA_PD;
+        self.prefixes()
+            .filter(move |_| is_pd)
+            .chain(self.addresses().filter(move |_| !is_pd).map(Ipv6Net::from))
+    }
 }
 
 /// Adds the DNS servers to the reply, unless the client's Option Request option omits them.
 fn write_dns_servers(server: &Server<'_>, request: &ClientMessage<'_>, reply: &mut MessageBuilder) {
-    let wants_dns = request
-        .options
-        .find(code::OPTION_REQUEST)
-        .is_none_or(|codes| codes.as_chunks().0.contains(&code::DNS_SERVERS.to_be_bytes()));
+    let wants_dns =
+        request.options.find(code::OPTION_REQUEST).is_none() || request.requests(code::DNS_SERVERS);
     if wants_dns && !server.dns.is_empty() {
         let addresses: Vec<u8> = server.dns.iter().flat_map(|dns| dns.octets()).collect();
         reply.option(code::DNS_SERVERS, &addresses);
     }
 }
 
+/// Adds the options that the client requests.
+fn write_options(server: &Server<'_>, request: &ClientMessage<'_>, reply: &mut MessageBuilder) {
+    for DhcpOption { code, value } in server.options.iter().filter(|option| request.requests(option.code)) {
+        if reply.length() + 4 + value.len() <= REPLY_BYTES_MAX {
+            reply.option(*code, value);
+        }
+    }
+}
+
 /// Adds an IA to the reply for each IA in the request.
 fn write_associations(server: &Server<'_>, request: &ClientMessage<'_>, reply: &mut MessageBuilder) {
-    let mut chosen = server.delegated.and_then(|delegated| request.select_ia_pd(delegated));
-    let renews = matches!(request.kind, message::RENEW | message::REBIND);
-    for ia in request.associations() {
-        let mut value = ia.id.to_vec();
-        if ia.code != code::IA_PD {
-            if ia.code == code::IA_NA {
-                value.extend_from_slice(&[0; 8]);
-            }
-            options::put_status(&mut value, status::NO_ADDRESSES);
-        } else if let Some(delegated) = server.delegated.filter(|_| chosen == Some(ia.id)) {
-            // If two IAs have the same IAID, only the first gets the prefix.
-            chosen = None;
-            for lifetime in [PREFERRED_LIFETIME_S / 2, PREFERRED_LIFETIME_S / 5 * 4] {
-                value.extend_from_slice(&lifetime.to_be_bytes());
-            }
-            options::put_prefix(&mut value, delegated, PREFERRED_LIFETIME_S, VALID_LIFETIME_S);
-            revoke_other_prefixes(&mut value, ia, Some(delegated), renews);
-        } else {
-            value.extend_from_slice(&[0; 8]);
-            revoke_other_prefixes(&mut value, ia, None, renews);
-            options::put_status(&mut value, if renews { status::NO_BINDING } else { status::NO_PREFIX });
-        }
+    let addresses = Vec::from_iter(server.addresses.iter().copied().map(Ipv6Net::from));
+    let selected = [(code::IA_NA, &addresses[..]), (code::IA_PD, server.delegated)]
+        .map(|(code, leased)| (request.select(code, leased), leased));
+    for (at, ia) in request.associations().enumerate() {
+        let leased =
+            selected.iter().find(|(chosen, _)| *chosen == Some(at)).map_or(&[][..], |(_, leased)| leased);
+        let value = association(server, request, ia, leased);
         if reply.length() + 4 + value.len() > REPLY_BYTES_MAX {
             return;
         }
@@ -279,20 +319,45 @@ fn write_associations(server: &Server<'_>, request: &ClientMessage<'_>, reply: &
     }
 }
 
-/// Revokes the prefixes that the client renews but does not own, with lifetimes of zero. In a Solicit or
-/// Request, such prefixes are only hints and are ignored.
-fn revoke_other_prefixes(
-    value: &mut Vec<u8>,
+/// Encodes the value of an IA that gets the networks in `leased`.
+fn association(
+    server: &Server<'_>,
+    request: &ClientMessage<'_>,
     ia: IdentityAssociation<'_>,
-    retained: Option<Ipv6Net>,
-    renews: bool,
-) {
-    /// Maximum per IA. A client has only a few prefixes.
-    const REVOKED_PREFIXES_MAX: usize = 8;
-    let others = ia.prefixes().filter(|prefix| Some(*prefix) != retained);
-    for prefix in others.take(if renews { REVOKED_PREFIXES_MAX } else { 0 }) {
-        options::put_prefix(value, prefix, 0, 0);
+    leased: &[Ipv6Net],
+) -> Vec<u8> {
+    /// A client has only a few addresses or prefixes.
+    const REVOKED_MAX: usize = 8;
+    let mut value = ia.id.to_vec();
+    if ia.code != code::IA_TA {
+        let timers =
+            if leased.is_empty() { [0; 2] } else { [PREFERRED_LIFETIME_S / 2, PREFERRED_LIFETIME_S / 5 * 4] };
+        value.extend_from_slice(timers.map(u32::to_be_bytes).as_flattened());
     }
+    // In a Solicit or Request, other networks are only hints.
+    let renews = matches!(request.kind, message::RENEW | message::REBIND);
+    let revoked = ia.networks().filter(|net| renews && !leased.contains(net)).take(REVOKED_MAX);
+    let granted = leased.iter().map(|net| (*net, [PREFERRED_LIFETIME_S, VALID_LIFETIME_S]));
+    for (net, lifetimes) in granted.chain(revoked.map(|net| (net, [0; 2]))) {
+        if ia.code == code::IA_PD {
+            let is_inside = |link: &Ipv6Net| *link != net && net.contains(link) && !is_address(link);
+            let may_exclude = leased.contains(&net) && request.requests(code::PD_EXCLUDE);
+            let excluded = server.links.iter().copied().find(is_inside).filter(|_| may_exclude);
+            options::put_prefix(&mut value, net, lifetimes, excluded);
+        } else {
+            options::put_address(&mut value, net.addr(), lifetimes);
+        }
+    }
+    match ia.code {
+        _ if !leased.is_empty() => {}
+        // A client that repeats an empty IA_NA has no binding to lose.
+        _ if renews && (ia.code == code::IA_PD || ia.networks().next().is_some()) => {
+            options::put_status(&mut value, status::NO_BINDING)
+        }
+        code::IA_PD => options::put_status(&mut value, status::NO_PREFIX),
+        _ => options::put_status(&mut value, status::NO_ADDRESSES),
+    }
+    value
 }
 
 #[cfg(test)]

@@ -1,15 +1,14 @@
-//! Encodes and schedules Router Advertisements (RFC 4861 §4.2, §6.2; RFC 8106).
+//! Encodes and schedules Router Advertisements (RFC 4861 §4.2, §6.2; RFC 8106; RFC 8781).
 //!
 //! ```text
 //!  | 134 | 0 | Checksum | Hop limit 64 | M O flags | Router lifetime | Reachable time 0 | Retransmission time 0 |
-//!  | 3, 4 | /64 | L A | valid | preferred | 0 | prefix |        the link prefix, if there is one
+//!  | 3, 4 | /64 | L A | valid | preferred | 0 | prefix |        for each /64 of the link
 //!  | 5, 1 | 0 | MTU |
 //!  | 25, 1 + 2n | 0 | lifetime | n addresses |                 DNS servers
+//!  | 38, 2 | lifetime, length code | 96 bits |                the NAT64 prefix
 //! ```
 //!
-//! Advertisements are multicast, and the subscriber is the only listener on the link. The M flag is never
-//! set, because addresses come only from SLAAC. The O flag is set if DHCPv6 offers DNS servers or a delegated
-//! prefix.
+//! Advertisements are multicast, and the subscriber is the only listener on the link.
 
 use std::net::Ipv6Addr;
 use std::time::Duration;
@@ -18,6 +17,7 @@ use ipnet::Ipv6Net;
 
 use super::super::entropy::SeededRng;
 use super::MIN_MTU;
+use super::cpe_options::Nat64Prefix;
 
 /// Number of unsolicited advertisements after the link opens. Several are sent in case one is lost.
 const INITIAL_ADVERTISEMENTS: u8 = 3;
@@ -44,21 +44,26 @@ pub(crate) const PREFERRED_LIFETIME_S: u32 = 14_400;
 
 const ROUTER_ADVERTISEMENT: u8 = 134;
 const HOP_LIMIT: u8 = 64;
+const MANAGED_FLAG: u8 = 0x80;
 const OTHER_CONFIG_FLAG: u8 = 0x40;
 const PREFIX_INFORMATION: u8 = 3;
 const ON_LINK_AUTONOMOUS: u8 = 0xc0;
 const MTU: u8 = 5;
 const RDNSS: u8 = 25;
+const PREF64: u8 = 38;
 
 /// The contents of a Router Advertisement.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Advertisement {
-    /// The /64 for SLAAC.
-    pub prefix: Option<Ipv6Net>,
+    /// The /64 prefixes for SLAAC.
+    pub prefixes: Vec<Ipv6Net>,
+    pub nat64_prefix: Option<Nat64Prefix>,
     /// The link MTU in bytes. It is omitted if it is below the IPv6 minimum.
     pub mtu: u32,
     /// DNS servers. At most 127 fit in the option.
     pub dns: Vec<Ipv6Addr>,
+    /// The M flag: DHCPv6 has an address or a prefix to lease. Without it, systemd-networkd asks for neither.
+    pub managed: bool,
     /// The O flag: more configuration is available through DHCPv6.
     pub other: bool,
 }
@@ -66,11 +71,11 @@ pub(crate) struct Advertisement {
 impl Advertisement {
     /// Encodes the ICMPv6 message, with a zero checksum.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let flags = if self.other { OTHER_CONFIG_FLAG } else { 0 };
+        let flags = (u8::from(self.managed) * MANAGED_FLAG) | (u8::from(self.other) * OTHER_CONFIG_FLAG);
         let mut message = vec![ROUTER_ADVERTISEMENT, 0, 0, 0, HOP_LIMIT, flags];
         message.extend_from_slice(&ROUTER_LIFETIME_S.to_be_bytes());
         message.extend_from_slice(&[0; 8]);
-        if let Some(prefix) = self.prefix {
+        for prefix in &self.prefixes {
             message.extend_from_slice(&[PREFIX_INFORMATION, 4, prefix.prefix_len(), ON_LINK_AUTONOMOUS]);
             for word in [VALID_LIFETIME_S, PREFERRED_LIFETIME_S, 0] {
                 message.extend_from_slice(&word.to_be_bytes());
@@ -86,6 +91,13 @@ impl Advertisement {
             message.extend_from_slice(&[RDNSS, 1 + 2 * dns.len() as u8, 0, 0]);
             message.extend_from_slice(&u32::from(ROUTER_LIFETIME_S).to_be_bytes());
             dns.iter().for_each(|address| message.extend_from_slice(&address.octets()));
+        }
+        if let Some(Nat64Prefix { net, length_code }) = self.nat64_prefix {
+            // The upper 13 bits count units of 8 seconds.
+            let lifetime = ROUTER_LIFETIME_S.next_multiple_of(8);
+            message.extend_from_slice(&[PREF64, 2]);
+            message.extend_from_slice(&(lifetime | length_code).to_be_bytes());
+            message.extend_from_slice(&net.network().octets()[..12]);
         }
         message
     }
@@ -171,25 +183,28 @@ mod tests {
     #[test]
     fn advertisement_wire_format() {
         let advertisement = Advertisement {
-            prefix: Some("2001:db8:1::/64".parse().expect("a prefix")),
+            prefixes: vec!["2001:db8:1::/64".parse().expect("a prefix")],
+            nat64_prefix: "2001:db8:64::/48".parse().ok(),
+            managed: true,
             mtu: 1492,
             dns: vec!["2001:db8::53".parse().expect("an address")],
             other: true,
         };
         let expected = [
-            &[134, 0, 0, 0, 64, 0x40, 0x23, 0x28, 0, 0, 0, 0, 0, 0, 0, 0][..],
+            &[134, 0, 0, 0, 64, 0xc0, 0x23, 0x28, 0, 0, 0, 0, 0, 0, 0, 0][..],
             &[3, 4, 64, 0xc0, 0, 1, 0x51, 0x80, 0, 0, 0x38, 0x40, 0, 0, 0, 0],
             &[0x20, 1, 0x0d, 0xb8, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
             &[5, 1, 0, 0, 0, 0, 0x05, 0xd4],
             &[25, 3, 0, 0, 0, 0, 0x23, 0x28],
             &[0x20, 1, 0x0d, 0xb8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x53],
+            &[38, 2, 0x23, 0x2b, 0x20, 1, 0x0d, 0xb8, 0, 0x64, 0, 0, 0, 0, 0, 0],
         ];
         assert_eq!(advertisement.encode(), expected.concat());
     }
 
     #[test]
     fn options_without_a_usable_value_are_omitted() {
-        let nothing = Advertisement { prefix: None, mtu: 1279, dns: Vec::new(), other: false };
+        let nothing = Advertisement { mtu: 1279, ..Advertisement::default() };
         assert_eq!(nothing.encode(), [134, 0, 0, 0, 64, 0, 0x23, 0x28, 0, 0, 0, 0, 0, 0, 0, 0]);
     }
 

@@ -66,25 +66,42 @@ fn advertisement_has_our_link_local_source_and_the_session_settings() {
     let (next, hop_limit, from, to, message) = sent(&answer);
     assert_eq!((next, hop_limit), (58, 255));
     assert_eq!((from.to_string(), to.to_string()), ("fe80::1".into(), "ff02::1".into()));
-    assert_eq!((message[0], message[5]), (134, 0x40));
+    assert_eq!((message[0], message[5]), (134, 0xc0));
     assert!(message.windows(8).any(|part| part == [5, 1, 0, 0, 0, 0, 0x05, 0x78]), "MTU 1400");
     assert!(message.windows(4).any(|part| part == [3, 4, 64, 0xc0]));
     assert_eq!(answer.count, Some(Ipv6Counter::RouterAdvertisements));
 }
 
 #[test]
-fn advertised_mtu_and_o_flag_follow_the_session_settings() {
+fn advertised_mtu_and_flags_follow_the_session_settings() {
     let mut row = row();
     row.grant.dns6.clear();
     row.grant.service = holdfast_cluster::records::Service { mtu: 1300, ..Default::default() };
     let mut services = Ipv6Services::begin(SECOND, 1);
     let answer = services.handle_timeout(services.poll_timeout(), &row);
-    assert_eq!(sent(&answer).4[5], 0x40, "it still has a prefix to delegate");
+    assert_eq!(sent(&answer).4[5], 0xc0, "it still has a prefix to delegate");
     row.grant.delegated_prefix = None;
     let answer = services.handle_timeout(services.poll_timeout(), &row);
     let (.., message) = sent(&answer);
     assert_eq!(message[5], 0);
     assert!(message.windows(8).any(|part| part == [5, 1, 0, 0, 0, 0, 0x05, 0x14]));
+}
+
+#[test]
+fn only_a_whole_64_is_advertised_and_an_address_sets_the_m_flag_once_it_is_leased() {
+    let advertised = |link: &str, leases_addresses| {
+        let mut row = row();
+        row.grant = Grant { link_prefix: link.parse().ok().map(grant_row::prefix), ..Grant::default() };
+        let mut services = Ipv6Services::begin(SECOND, 1);
+        services.offer.leases_addresses = leases_addresses;
+        let (.., message) = sent(&services.handle_timeout(services.poll_timeout(), &row));
+        (message[5], message[16] == 3)
+    };
+    assert_eq!(advertised("2001:db8:1::/64", true), (0xc0, true));
+    assert_eq!(advertised("2001:db8:1::/64", false), (0, true));
+    assert_eq!(advertised("2001:db8:1::a/128", true), (0xc0, false));
+    assert_eq!(advertised("2001:db8:1::/56", true), (0xc0, false));
+    assert_eq!(advertised("none", true), (0, false));
 }
 
 #[test]

@@ -2,26 +2,42 @@
 
 use std::net::IpAddr;
 
-use holdfast_cluster::records::{Grant, Prefix, Route};
-use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use holdfast_cluster::limits::IPV6_VERSION;
+use holdfast_cluster::records::{Grant, Prefix, Route, Withheld};
+use ipnet::{IpNet, Ipv4Net};
 
+use super::ipv6;
 use crate::session::AuthorizedLogin;
 use crate::subscriber_profile::SubscriberProfile;
 
 /// The shortest prefix length of a Framed-IP-Netmask that always means a subnet of one subscriber.
 const NARROW_PREFIX_LEN_MIN: u8 = 28;
 
+/// How many withheld values a row keeps, and how many characters of each text. The log has all of them.
+const WITHHELD_MAX: usize = 16;
+const WITHHELD_CHARACTERS_MAX: usize = 200;
+
 /// The grant for the row of a link that opens.
 pub fn of(login: &AuthorizedLogin) -> Grant {
-    let prefix = |net: Option<Ipv6Net>| net.map(|net| prefix(net.into()));
-    Grant {
-        link_prefix: prefix(login.link_prefix),
-        delegated_prefix: prefix(login.delegated_prefix),
-        addresses: exclusive_prefixes(login),
+    let address = login.address.map(|address| Prefix::host(IpAddr::V4(address)));
+    let mut grant = Grant {
+        addresses: address
+            .into_iter()
+            .chain(login.claimed_prefixes().map(|net| prefix(net.into())))
+            .collect(),
         routes: routes(&login.profile),
         dns6: login.profile.dns6.iter().map(|address| address.octets().to_vec()).collect(),
         ..login.profile.grant.clone()
+    };
+    login.prefixes.iter().for_each(|(kind, net)| ipv6::add(&mut grant, *kind, *net));
+    for Withheld { cause, value, detail } in login.profile.withheld.iter().take(WITHHELD_MAX) {
+        let [value, detail] =
+            [value, detail].map(|text| text.chars().take(WITHHELD_CHARACTERS_MAX).collect());
+        grant.ipv6.get_or_insert_default().withheld.push(Withheld { cause: *cause, value, detail });
     }
+    // The login has already moved what must not be lost, which is the networks, to the routes.
+    grant.ipv6.take_if(|_| login.table_version < IPV6_VERSION);
+    grant
 }
 
 /// Whether a netmask's network is so large that it may be the range of many subscribers' addresses.
@@ -46,17 +62,6 @@ fn routes(profile: &SubscriberProfile) -> Vec<Route> {
     routes.collect()
 }
 
-/// Returns the addresses and prefixes that must be unique in the cluster. The table accepts each network only
-/// once, so a prefix that lies inside the subscriber's other prefix is omitted.
-fn exclusive_prefixes(grant: &AuthorizedLogin) -> Vec<Prefix> {
-    let [link, delegated] = [grant.link_prefix, grant.delegated_prefix];
-    let link = link.filter(|link| delegated.is_none_or(|delegated| !delegated.contains(link)));
-    let delegated = delegated.filter(|delegated| link.is_none_or(|link| !link.contains(delegated)));
-    let address = grant.address.map(|address| Prefix::host(IpAddr::V4(address)));
-    let prefixes = [link, delegated].into_iter().flatten();
-    address.into_iter().chain(prefixes.map(|net| prefix(net.into()))).collect()
-}
-
 /// Converts a network to its stored form.
 pub fn prefix(net: IpNet) -> Prefix {
     Prefix { length: u32::from(net.prefix_len()), ..Prefix::host(net.network()) }
@@ -70,6 +75,7 @@ pub fn net(prefix: &Prefix) -> Option<IpNet> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rows::ipv6::{PrefixKind, SessionPrefixes};
     use crate::subscriber_profile::Route;
 
     fn grant() -> AuthorizedLogin {
@@ -84,15 +90,18 @@ mod tests {
             ..SubscriberProfile::default()
         };
         AuthorizedLogin {
-            profile,
             address: Some([100, 64, 0, 9].into()),
-            link_prefix: Some("2001:db8:1::/64".parse().expect("a network")),
-            delegated_prefix: Some("2001:db8:2::/56".parse().expect("a network")),
-            local: [100, 64, 0, 1].into(),
-            dns: [None, None],
-            replaces: None,
-            inherits: Vec::new(),
+            prefixes: prefixes(&["2001:db8:1::/64"], &["2001:db8:2::/56"]),
+            table_version: IPV6_VERSION,
+            ..AuthorizedLogin::elsewhere(profile)
         }
+    }
+
+    fn prefixes(links: &[&str], delegated: &[&str]) -> SessionPrefixes {
+        let of = |kind, texts: &[&str]| {
+            Vec::from_iter(texts.iter().map(|it| (kind, it.parse().expect("a network"))))
+        };
+        [of(PrefixKind::Link, links), of(PrefixKind::Delegated, delegated)].concat()
     }
 
     #[test]
@@ -131,26 +140,32 @@ mod tests {
 
     #[test]
     fn link_prefix_inside_the_delegated_prefix_is_not_claimed_separately() {
-        let addresses = |link: &str, delegated: &str| {
-            let net = |text: &str| Some(text.parse().expect("a network"));
-            let (link_prefix, delegated_prefix) = (net(link), net(delegated));
-            let row = of(&AuthorizedLogin { link_prefix, delegated_prefix, ..grant() });
-            assert!(row.link_prefix.is_some() && row.delegated_prefix.is_some());
+        let addresses = |links: &[&str], delegated: &[&str]| {
+            let login = AuthorizedLogin { prefixes: prefixes(links, delegated), ..grant() };
+            let row = of(&login);
+            assert_eq!(Vec::from_iter(ipv6::prefixes(&row)), login.prefixes);
             row.addresses.iter().map(|prefix| prefix.length).collect::<Vec<_>>()
         };
-        assert_eq!(addresses("2001:db8:5:1::/64", "2001:db8:5::/56"), [32, 56]);
-        assert_eq!(addresses("2001:db8:5::/64", "2001:db8:5::/64"), [32, 64]);
-        assert_eq!(addresses("2001:db8:6::/64", "2001:db8:5::/56"), [32, 64, 56]);
+        assert_eq!(addresses(&["2001:db8:5:1::/64"], &["2001:db8:5::/56"]), [32, 56]);
+        assert_eq!(addresses(&["2001:db8:5::/64"], &["2001:db8:5::/64"]), [32, 64]);
+        assert_eq!(addresses(&["2001:db8:6::/64"], &["2001:db8:5::/56"]), [32, 64, 56]);
+        let links = ["2001:db8:6::/64", "2001:db8:6::1/128", "2001:db8:7::1/128"];
+        assert_eq!(addresses(&links, &["2001:db8:5::/56", "2001:db8:8::/48"]), [32, 64, 128, 56, 48]);
+    }
+
+    #[test]
+    fn withheld_values_are_bounded_and_wait_for_their_table_version() {
+        let mut login = grant();
+        (0..100).for_each(|_| login.profile.withhold(Default::default(), "é".repeat(253), "x"));
+        let stored = of(&login);
+        assert_eq!((stored.withheld().len(), stored.withheld()[0].value.chars().count()), (16, 200));
+        assert_eq!(of(&AuthorizedLogin { table_version: IPV6_VERSION - 1, ..login }).ipv6, None);
     }
 
     #[test]
     fn grant_without_limits_stores_only_the_address() {
-        let grant = AuthorizedLogin {
-            profile: SubscriberProfile::default(),
-            link_prefix: None,
-            delegated_prefix: None,
-            ..grant()
-        };
+        let grant =
+            AuthorizedLogin { profile: SubscriberProfile::default(), prefixes: Vec::new(), ..grant() };
         let expected = Grant { addresses: vec![Prefix::host([100, 64, 0, 9].into())], ..Grant::default() };
         assert_eq!(of(&grant), expected);
     }

@@ -3,13 +3,15 @@
 use std::net::Ipv4Addr;
 
 use holdfast_cluster::commands::SessionKey;
-use holdfast_cluster::records::{Reason, Why};
+use holdfast_cluster::limits::MINIMUM_VERSION;
+use holdfast_cluster::records::{Reason, Why, WithheldCause};
 use holdfast_ppp::mppe::Mode;
 use holdfast_ppp::{IpcpConfig, Ipv6cpConfig, Verdict};
 use ipnet::Ipv6Net;
 
 use super::{Command, INTERFACE_ID, Session, random_interface_id};
 use crate::hold_down_transfer::ReusedPrefix;
+use crate::rows::ipv6::SessionPrefixes;
 use crate::subscriber_profile::SubscriberProfile;
 use crate::tunnel::SessionRequest;
 use crate::{Now, ipv6, reason};
@@ -22,10 +24,10 @@ pub struct AuthorizedLogin {
     pub profile: SubscriberProfile,
     /// The subscriber's address; `None` gives no IPv4.
     pub address: Option<Ipv4Addr>,
-    /// The prefix announced on the link.
-    pub link_prefix: Option<Ipv6Net>,
-    /// The prefix delegated by DHCPv6.
-    pub delegated_prefix: Option<Ipv6Net>,
+    /// The IPv6 prefixes and single addresses.
+    pub prefixes: SessionPrefixes,
+    /// The single addresses that lie in a prefix of another session, and are therefore only routed.
+    pub unclaimed: Vec<Ipv6Net>,
     /// The LNS's own IPv4 address in the session.
     pub local: Ipv4Addr,
     /// DNS servers offered in IPCP.
@@ -35,6 +37,8 @@ pub struct AuthorizedLogin {
     /// Granted networks that another user released so recently that they are still reserved for that user
     /// (hold-down).
     pub inherits: Vec<ReusedPrefix>,
+    /// The session table's version at the login, which decides what can be stored.
+    pub table_version: u32,
 }
 
 impl AuthorizedLogin {
@@ -44,13 +48,26 @@ impl AuthorizedLogin {
         Self {
             profile,
             address: None,
-            link_prefix: None,
-            delegated_prefix: None,
+            prefixes: Vec::new(),
+            unclaimed: Vec::new(),
             local: Ipv4Addr::UNSPECIFIED,
             dns: [None; 2],
             replaces: None,
             inherits: Vec::new(),
+            table_version: MINIMUM_VERSION,
         }
+    }
+
+    /// The IPv6 networks that must be unique in the VRF. The table accepts each address only once, so a network that lies
+    /// inside another one of the session is omitted.
+    pub fn claimed_prefixes(&self) -> impl Iterator<Item = Ipv6Net> {
+        let all = self.prefixes.iter().map(|(_, net)| *net).enumerate();
+        let is_inside = |at, net: Ipv6Net| {
+            let mut others = self.prefixes.iter().enumerate();
+            others.any(|(other_at, (_, other))| other.contains(&net) && (*other != net || other_at < at))
+        };
+        all.filter(move |(at, net)| !is_inside(*at, *net) && !self.unclaimed.contains(net))
+            .map(|(_, net)| net)
     }
 }
 
@@ -106,16 +123,19 @@ impl Session {
         self.drain_link_output(now);
     }
 
-    /// Returns the IPV6CP settings if the grant has a prefix or an interface identifier, and the MTU is large
+    /// Returns the IPV6CP settings if the grant has an IPv6 network or an interface identifier, and the MTU is large
     /// enough (RFC 8200 §5). The local identifier is the same in all sessions.
     pub(super) fn ipv6cp_config(&mut self, grant: &mut AuthorizedLogin) -> Option<Ipv6cpConfig> {
         let set = grant.profile.interface_id;
-        let has_prefix = grant.link_prefix.is_some() || grant.delegated_prefix.is_some();
-        if !has_prefix && set.is_none() {
+        if grant.prefixes.is_empty() && !grant.profile.has_ipv6_routes() && set.is_none() {
             return None;
         }
-        if !self.check_ipv6_mtu(grant) {
-            (grant.link_prefix, grant.delegated_prefix) = (None, None);
+        if let Err(mtu) = self.check_ipv6_mtu(grant) {
+            grant.prefixes.clear();
+            grant.profile.routes.retain(|route| route.net.addr().is_ipv4());
+            let detail =
+                format!("the link's MTU is {mtu} bytes, and IPv6 requires at least {}", ipv6::MIN_MTU);
+            grant.profile.withhold(WithheldCause::Mtu, "IPv6", detail);
             return None;
         }
         Some(Ipv6cpConfig {
@@ -125,8 +145,8 @@ impl Session {
         })
     }
 
-    /// Returns whether the link's MTU is large enough for IPv6, and reports it if not.
-    pub(super) fn check_ipv6_mtu(&mut self, grant: &AuthorizedLogin) -> bool {
+    /// Fails with the link's MTU, and reports it, if that is too small for IPv6.
+    pub(super) fn check_ipv6_mtu(&mut self, grant: &AuthorizedLogin) -> Result<(), u16> {
         let held = u16::try_from(grant.profile.grant.service.mtu).ok().filter(|mtu| *mtu > 0);
         let overhead = match grant.profile.mppe.unwrap_or_default() {
             Mode::Off => 0,
@@ -136,8 +156,9 @@ impl Session {
         let mtu = mtu.min(held.unwrap_or(u16::MAX));
         if mtu < ipv6::MIN_MTU {
             self.commands.push_back(Command::TooNarrowForIpv6(mtu));
+            return Err(mtu);
         }
-        mtu >= ipv6::MIN_MTU
+        Ok(())
     }
 
     /// Rejects the login and sends the denial's message to the subscriber.

@@ -3,6 +3,7 @@
 use holdfast_cluster::records::{Reason, Why};
 
 use super::{Command, Session};
+use crate::ipv6::CpeRequests;
 use crate::reason;
 use crate::rows::terminating;
 use crate::tunnel::SessionRequest;
@@ -26,7 +27,7 @@ pub enum CallSetupPhase {
     Terminating,
 }
 
-/// The setup status of a call that is not online yet.
+/// The setup status of a call.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CallSetupProgress {
     /// What the call is waiting for.
@@ -35,6 +36,8 @@ pub struct CallSetupProgress {
     pub user: Vec<u8>,
     /// The failure reason, if one is already known.
     pub problem: Option<Reason>,
+    /// What the CPE has asked for in IPv6.
+    pub ipv6: CpeRequests,
 }
 
 impl CallSetupPhase {
@@ -66,7 +69,9 @@ impl Session {
             () if self.grant.is_some() || self.row.is_open() => CallSetupPhase::Ncp,
             () => CallSetupPhase::Authentication,
         };
-        CallSetupProgress { phase, user: self.name.clone(), problem: self.reason.as_deref().cloned() }
+        let without_ipv6 = CpeRequests { ipv6: self.wants_ipv6, ..CpeRequests::default() };
+        let ipv6 = self.ipv6.as_ref().map_or(without_ipv6, |services| services.requests);
+        CallSetupProgress { phase, user: self.name.clone(), problem: self.reason.as_deref().cloned(), ipv6 }
     }
 
     /// Records that the RADIUS reply is overdue, or clears that with `None`. Many CPEs hang up before our own

@@ -9,7 +9,7 @@ use holdfast_cluster::records::Why;
 use holdfast_ppp::{IpcpConfig, Ipv6cpConfig, Ncp};
 
 use super::{AuthorizedLogin, Command, ProposalOrigin, Session, random_interface_id};
-use crate::ipv6::{PrefixDelegationClient, to_ipv6_net};
+use crate::ipv6::PrefixDelegationClient;
 use crate::rows::grant_row;
 use crate::rows::session_kind::{PppRole, SessionKind};
 use crate::{Now, reason, rows};
@@ -32,7 +32,7 @@ impl Session {
         grant: &AuthorizedLogin,
     ) -> (Option<IpcpConfig>, Option<Ipv6cpConfig>) {
         let ipcp = grant.profile.ipv4.as_ref().map(|_| UNSPECIFIED_IPCP);
-        let wants_ipv6 = grant.profile.link_prefix.is_some() && self.check_ipv6_mtu(grant);
+        let wants_ipv6 = !grant.profile.prefixes.is_empty() && self.check_ipv6_mtu(grant).is_ok();
         let ipv6cp = wants_ipv6.then(|| Ipv6cpConfig {
             local: random_interface_id(self.entropy.next_u64()),
             peer: random_interface_id(self.entropy.next_u64()),
@@ -54,7 +54,7 @@ impl Session {
         if !rows::is_ncp_open(&self.row, Ncp::Ipv6cp) {
             self.delegation = None;
         } else if self.delegation.is_none() {
-            let held = to_ipv6_net(site.delegated.as_ref());
+            let held = site.delegated.as_ref().and_then(crate::rows::ipv6::to_net);
             let seed = self.entropy.seed();
             self.delegation =
                 Some(Box::new(PrefixDelegationClient::begin(now.monotonic, &site.name, held, seed)));

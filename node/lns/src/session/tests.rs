@@ -112,15 +112,16 @@ fn ipv6_needs_an_mtu_of_1280_bytes() {
         let mut grant = AuthorizedLogin {
             profile,
             address: Some([100, 64, 0, 2].into()),
-            link_prefix: Some("2001:db8::/64".parse().expect("a prefix")),
-            delegated_prefix: None,
+            prefixes: vec![(rows::ipv6::PrefixKind::Link, "2001:db8::/64".parse().expect("a prefix"))],
+            unclaimed: Vec::new(),
+            table_version: holdfast_cluster::limits::COMMAND_VERSION,
             local: [100, 64, 0, 1].into(),
             dns: [None; 2],
             replaces: None,
             inherits: Vec::new(),
         };
         assert_eq!(session.ipv6cp_config(&mut grant).is_some(), opens, "{carried} {held}");
-        assert_eq!(grant.link_prefix.is_some(), opens);
+        assert_eq!([!grant.prefixes.is_empty(), grant.profile.withheld.is_empty()], [opens; 2]);
         let reported = std::iter::from_fn(|| session.poll_output())
             .any(|command| matches!(command, Command::TooNarrowForIpv6(1279)));
         assert_eq!(reported, !opens);

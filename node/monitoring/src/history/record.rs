@@ -2,9 +2,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_api::support::{AccessLineIds, SearchableCallFields, disconnect_reasons};
 use holdfast_cluster::records::{Reason, SessionRow, Unverified, Why};
+use holdfast_lns::rows::ipv6;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_members::traffic::TrafficTotals;
 use holdfast_table::forwarding::route_sync;
@@ -77,6 +77,9 @@ pub struct CallRecord {
     /// Set if `user` was only a claim.
     #[prost(message, optional, boxed, tag = "24")]
     pub unverified: Option<Box<Unverified>>,
+    /// The first address for DHCPv6. The link prefix or one of the routes contains it.
+    #[prost(bytes = "vec", tag = "25")]
+    pub ipv6_address: Vec<u8>,
 }
 
 impl CallRecord {
@@ -84,8 +87,8 @@ impl CallRecord {
     pub fn of_session(row: &SessionRow, reason: Option<&Reason>, table_ms: u64, elapsed_ms: u64) -> Self {
         let ppp = row.ppp.as_ref().filter(|ppp| ppp.opened.is_some() || ppp.is_open());
         let unnamed = reason.map_or(&[][..], |reason| &reason.user);
-        let [link_prefix, delegated_prefix] =
-            prefixes_of_row(row).map(|net| net.map_or_else(Vec::new, |net| octets_of_net(net.into())));
+        let [link_prefix, delegated_prefix] = ipv6::first_prefixes(&row.grant)
+            .map(|net| net.map_or_else(Vec::new, |net| octets_of_net(net.into())));
         let (kind, line) = (SessionKind::of(row), AccessLineIds::of(row));
         Self {
             circuit_id: line.circuit_id.to_vec(),
@@ -98,7 +101,13 @@ impl CallRecord {
             address: row.grant.ipv4_address().map_or_else(Vec::new, |address| address.octets().to_vec()),
             link_prefix,
             delegated_prefix,
-            routes: route_sync::framed_routes(row).map(octets_of_net).collect(),
+            ipv6_address: ipv6::addresses(row)
+                .next()
+                .map_or_else(Vec::new, |address| address.octets().to_vec()),
+            routes: route_sync::framed_routes(row)
+                .chain(ipv6::further_prefixes(&row.grant).map(IpNet::V6))
+                .map(octets_of_net)
+                .collect(),
             session: row.acct_session_id.clone(),
             is_line: kind.site().is_some(),
             mru: ppp.map_or(0, |ppp| ppp.peer_mru),
@@ -142,7 +151,8 @@ impl CallRecord {
             line: self.line(),
             lac: &self.lac,
             vrf: &self.vrf,
-            networks: [lac, own, link, delegated],
+            further: None,
+            networks: [lac, own, link, delegated, self.ipv6_address().map(IpNet::from)],
         }
     }
 
@@ -172,6 +182,11 @@ impl CallRecord {
             IpAddr::V4(address) => Some(address),
             IpAddr::V6(_) => None,
         }
+    }
+
+    /// The subscriber's IPv6 address.
+    pub fn ipv6_address(&self) -> Option<IpAddr> {
+        ip(&self.ipv6_address)
     }
 
     /// The subscriber's address, prefixes and routed networks.

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::{Initiator, Table, panics};
 use holdfast_dataplane::TableUpdate;
@@ -106,7 +105,7 @@ impl ForwardingUpdater {
         }
         sessions.sort_by_cached_key(|(ids, row)| {
             panics::note_rebuild(Some(ids.0));
-            (row.grant.ipv4_address(), prefixes_of_row(row))
+            (row.grant.ipv4_address(), rows::ipv6::first_prefixes(&row.grant))
         });
         for batch in sessions.chunks(BATCH) {
             rows::prefetch(batch.iter().map(|(_, row)| *row));

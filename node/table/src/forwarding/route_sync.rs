@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use crossbeam_channel::Sender;
-use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{AddressSpace, Config};
 use holdfast_dataplane::SessionRoute;
@@ -173,8 +172,7 @@ impl Drop for RouteSync {
 /// Returns the IPv6 prefixes that a session keeps while it is not open, because it will probably reopen
 /// within a second. Packets to them are dropped without an ICMP Unreachable.
 pub(crate) fn retained_prefixes(row: &SessionRow) -> Vec<SessionRoute> {
-    let prefixes = prefixes_of_row(row).into_iter().flatten();
-    prefixes.map(|prefix| IpNet::V6(prefix).into()).collect()
+    rows::ipv6::prefixes(&row.grant).map(|(_, prefix)| IpNet::V6(prefix).into()).collect()
 }
 
 /// Returns the subscriber's routed networks and prefixes, excluding the IPv4 address, for each family whose
@@ -185,7 +183,7 @@ pub(crate) fn routes(row: &SessionRow, line: LinePreference) -> Vec<SessionRoute
     };
     let (ipv4, ipv6) = (rows::is_ncp_open(row, Ncp::Ipcp), rows::is_ncp_open(row, Ncp::Ipv6cp));
     let framed = row.grant.routes.iter().filter_map(|route| Some((net(&route.network)?, route.metric)));
-    let prefixes = prefixes_of_row(row).into_iter().flatten().map(|prefix| (IpNet::V6(prefix), 0));
+    let prefixes = rows::ipv6::prefixes(&row.grant).map(|(_, prefix)| (IpNet::V6(prefix), 0));
     framed
         .chain(prefixes)
         .filter(|(net, _)| if net.addr().is_ipv4() { ipv4 } else { ipv6 })

@@ -3,12 +3,12 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_api::support::CallBloomFilters;
-use holdfast_cluster::records::{SessionRow, Vrf};
+use holdfast_cluster::records::{Grant, SessionRow, Vrf};
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::table::NO_FILTERS;
 use holdfast_dataplane::{Encapsulation, MagicNumbers, SessionEntry, SharedSessionState, TableUpdate};
+use holdfast_lns::rows::ipv6::prefixes;
 use holdfast_lns::rows::multi_line::{self, LinePreference};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{mppe, terminating, v3};
@@ -145,11 +145,12 @@ impl ForwardingUpdater {
             self.pass_on_shared_addresses(ids, vrf, &before.row);
         }
         self.directory.customer_lines().put(ids, vrf, row);
-        let old = before.map(|before| prefixes_of_row(&before.row)).unwrap_or_default();
+        let old = before.map(|before| &before.row.grant);
+        self.directory.withheld().update(ids, old.map_or(&[], Grant::withheld), row.grant.withheld());
         // An older member lets a call log in again under another name. Addresses are released under the last one.
         let is_renamed = before.is_some_and(|before| before.row.user() != row.user());
-        if is_renamed || old != prefixes_of_row(row) {
-            self.update_prefixes(ids, old, prefixes_of_row(row), row.user().unwrap_or_default());
+        if is_renamed || old.into_iter().flat_map(prefixes).ne(prefixes(&row.grant)) {
+            self.update_prefixes(ids, old, Some(row));
         }
         if before.is_some() || row.ppp.is_some() {
             self.routes.set_row(
@@ -196,8 +197,9 @@ impl ForwardingUpdater {
                 self.directory.ended().push(lac, facts);
             }
         }
-        let old = facts.as_ref().map(|facts| prefixes_of_row(&facts.row)).unwrap_or_default();
-        self.update_prefixes(ids, old, SessionPrefixes::default(), b"");
+        let old = facts.as_ref().map(|facts| &facts.row.grant);
+        self.directory.withheld().update(ids, old.map_or(&[], Grant::withheld), &[]);
+        self.update_prefixes(ids, old, None);
         self.update_filters(facts.as_ref().map(|facts| &*facts.row), None);
         let held = facts.and_then(|facts| facts.address);
         if let Some(address) = held {
@@ -261,19 +263,15 @@ impl ForwardingUpdater {
     }
 
     /// Releases the session's old IPv6 prefixes in the pools, and confirms its new ones.
-    pub(super) fn update_prefixes(
-        &self,
-        ids: SessionIds,
-        before: SessionPrefixes,
-        now: SessionPrefixes,
-        user: &[u8],
-    ) {
-        if (before, now) == Default::default() {
+    pub(super) fn update_prefixes(&self, ids: SessionIds, before: Option<&Grant>, now: Option<&SessionRow>) {
+        let [had, has] = [before, now.map(|row| &row.grant)]
+            .map(|grant| Vec::from_iter(grant.into_iter().flat_map(prefixes)));
+        if had.is_empty() && has.is_empty() {
             return;
         }
-        let mut prefixes = self.pools.prefixes.lock().expect("the lock is not poisoned");
-        let user = names::text(user);
-        prefixes.of(self.directory.vrfs().id(ids)).settle(self.now, self.applied, ids, &user, before, now);
+        let mut pools = self.pools.prefixes.lock().expect("the lock is not poisoned");
+        let user = names::text(now.and_then(SessionRow::user).unwrap_or_default());
+        pools.of(self.directory.vrfs().id(ids)).settle(self.now, self.applied, ids, &user, &had, &has);
     }
 
     /// Creates the shared state of a session that is new to this process. Another process or node may have
@@ -346,9 +344,8 @@ impl ForwardingUpdater {
 
 /// Whether this is a subscriber's call that has neither PPP state nor sequence numbers, and is no customer's line.
 fn is_plain_call(row: &SessionRow) -> bool {
-    let is_line = row.grant.multi_line.is_some() || row.marks != Default::default();
     row.ppp.is_none()
         && !row.sequencing_required
-        && !is_line
+        && !row.is_line()
         && matches!(SessionKind::of(row), SessionKind::Terminated)
 }

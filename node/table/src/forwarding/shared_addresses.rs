@@ -1,6 +1,5 @@
 //! Keeps the addresses that a customer's lines share in use until the last line has ended.
 
-use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::SessionRow;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_protocol::SessionIds;
@@ -18,9 +17,8 @@ impl ForwardingUpdater {
         };
         for other in others {
             if let Some(facts) = self.directory.session(other.0, other.1) {
-                let prefixes = prefixes_of_row(&facts.row);
                 self.update_addresses(other, None, facts.address, &facts.row);
-                self.update_prefixes(other, prefixes, prefixes, facts.row.user().unwrap_or_default());
+                self.update_prefixes(other, Some(&facts.row.grant), Some(&facts.row));
             }
         }
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use holdfast_aaa::pool::HOLD_DOWN_TIME;
 use holdfast_cluster::limits::LINES_PER_ADDRESS_MAX;
-use holdfast_cluster::records::{LineMarks, MultiLine, SessionRow};
+use holdfast_cluster::records::{MultiLine, SessionRow};
 use holdfast_dataplane::SessionRoute;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::multi_line::LinePreference;
@@ -95,8 +95,7 @@ impl CustomerLines {
     /// Adds or updates a session.
     pub fn put(&mut self, ids: SessionIds, vrf: VrfId, row: &Arc<SessionRow>) {
         self.remove(ids);
-        if row.grant.multi_line.is_none() && row.grant.routes.is_empty() && row.marks == LineMarks::default()
-        {
+        if !row.is_line() && row.grant.routes.is_empty() {
             return;
         }
         let line = Line { row: row.clone(), vrf };

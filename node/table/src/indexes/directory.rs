@@ -30,6 +30,7 @@ pub use self::walk::PrefetchedSession;
 use super::nas_attributes::NasIndex;
 use super::unverified::UnverifiedIndex;
 use super::vrfs::VrfIndex;
+use super::withheld::WithheldIndex;
 use holdfast_aaa::coa::session_match::IdentifierHash;
 use holdfast_api::support::CallBloomFilters;
 use holdfast_config::{Config, LacConfig};
@@ -214,6 +215,7 @@ pub struct TunnelSessionIndex {
     quotas: QuotaIndex,
     vrfs: VrfIndex,
     unverified: UnverifiedIndex,
+    withheld: WithheldIndex,
     nas: NasIndex,
     missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
     /// The ended sessions whose traffic is not yet reported, by Acct-Session-Id.
@@ -552,6 +554,11 @@ impl TunnelSessionIndex {
     /// The NAS attributes of the sessions.
     pub fn nas(&self) -> &NasIndex {
         &self.nas
+    }
+
+    /// The sessions that lack an IPv6 value of their login.
+    pub fn withheld(&self) -> &WithheldIndex {
+        &self.withheld
     }
 
     /// The sessions whose user name is only a claim.

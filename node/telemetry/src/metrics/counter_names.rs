@@ -212,8 +212,8 @@ counters! {
         "Logins and CoA-Requests that name a policy or filter that is not configured; see [aaa] \
          unknown_policy.";
     PrefixExhausted => "prefix_pool_exhausted_total",
-        "Sessions that got no IPv6 prefix: the pool is exhausted or missing, or the fixed prefix is in use \
-         or not assignable.";
+        "IPv6 prefixes, addresses and routes that logins did not get: the pool is exhausted or missing, or the value is in \
+         use or not assignable.";
     RouterAdvertisements => "router_advertisements_total", "Router Advertisements sent.";
     Ipv6TooNarrow => "link_too_narrow_total", "Sessions without IPv6 because their MTU is below 1280 bytes.";
     RouterSolicitations => "router_solicitations_total", "Router Solicitations received.";

@@ -236,9 +236,13 @@ impl ChaosFixture {
 
     /// Replaces the real client with one that dials as `user`, with extra pppd options.
     pub fn redial_as(&mut self, user: &str, options: &[&str]) -> Result<&RealClient> {
+        let image = self.image.clone().ok_or_else(|| Error::Unmet("this needs the real client".into()))?;
+        self.redial_from(&image, user, options)
+    }
+
+    /// Like [`Self::redial_as`], with another image for the guest.
+    pub fn redial_from(&mut self, image: &Image, user: &str, options: &[&str]) -> Result<&RealClient> {
         self.real = None;
-        let image = self.image.as_ref();
-        let image = image.ok_or_else(|| Error::Unmet("this needs the real client".into()))?;
         let options = [options, self.bed.client_options()].concat();
         let client = RealClient::connect(image, &self.bed.lac, self.bed.directory(), user, &options)?;
         Ok(self.real.insert(client))

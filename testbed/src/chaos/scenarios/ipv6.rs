@@ -1,5 +1,5 @@
-//! Scenario: the DHCPv6 prefix delegation of a real client (pppd and dhcp6c in a VM) survives failovers, with
-//! a different node answering its Renew and its Rebind.
+//! Scenario: the DHCPv6 address and prefix of real clients (pppd with dhcp6c, and with systemd-networkd, in a VM) survive
+//! failovers, with a different node answering the Renew and the Rebind.
 //!
 //! The client's timers last hours, so the test advances its clock. The client itself decides what to send and
 //! when.
@@ -13,8 +13,9 @@ use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::real_client::RealClient;
 use holdfast_lab::cluster::topology::CORE6;
-use holdfast_lab::dhcp6::{global_address, start_dhcp6c};
+use holdfast_lab::dhcp6::{global_address, leased_address, start_dhcp6c, start_networkd};
 use holdfast_lab::guest::Guest;
+use holdfast_lab::image::Image;
 use holdfast_lab::node_config::USER;
 use ipnet::Ipv6Net;
 
@@ -28,24 +29,68 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const RENEW: &str = "send renew";
 const REBIND: &str = "send rebind";
 const REPLY: &str = "receive reply";
+/// Messages in systemd-networkd's log.
+const NETWORKD_RENEW: &str = "Sent Renew";
+const NETWORKD_REPLY: &str = "Processed Reply";
+const NETWORKD_SOLICIT: &str = "Sent Solicit";
+/// Sends a datagram that is not DHCPv6. It wakes dhcp6c, which then checks its timers.
+const WAKE_DHCP6C: &str = "timeout 1 tftp -g -r x -l /dev/null ::1 546; true";
 
 /// The client's global IPv6 addresses.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 struct ClientAddresses {
     /// Learned from a Router Advertisement.
     link: Ipv6Addr,
+    /// Leased by DHCPv6.
+    leased: Ipv6Addr,
     /// Taken from the delegated prefix.
     lan: Ipv6Addr,
 }
 
+impl ClientAddresses {
+    fn of(client: &RealClient) -> Result<Self> {
+        Ok(Self {
+            link: global_address(client.guest(), client.interface())?,
+            leased: leased_address(client.guest(), client.interface())?,
+            lan: global_address(client.guest(), "eth0")?,
+        })
+    }
+}
+
 pub(crate) fn renew_and_rebind(fixture: &mut ChaosFixture) -> Result<()> {
-    let client = fixture.redial_as(USER, &["+ipv6"])?;
-    let link = global_address(client.guest(), client.interface())?;
-    start_dhcp6c(client.guest())?;
-    let lan = global_address(client.guest(), "eth0")?;
-    let line = ClientAddresses { link, lan };
+    with_dhcp6c(fixture)?;
+    with_networkd(fixture)
+}
+
+fn with_networkd(fixture: &mut ChaosFixture) -> Result<()> {
+    let client = fixture.redial_from(&Image::prepare_for_routers()?, USER, &["+ipv6"])?;
+    start_networkd(client.guest())?;
+    leased_address(client.guest(), client.interface())?;
+    let (line, solicits) = (ClientAddresses::of(client)?, count(client.guest(), NETWORKD_SOLICIT));
     let prefix = delegated(fixture, line)?;
-    expect(prefix.contains(&lan), || format!("the client's {lan} is not in {prefix}"))?;
+    expect_addresses(fixture, line, prefix, "networkd at first")?;
+    let first = owner(fixture, line)?;
+    fixture.measure_event(|bed| bed.node(first)?.kill())?;
+    let guest = fixture.real_client()?.guest();
+    let replies = count(guest, NETWORKD_REPLY);
+    // The new address wakes networkd, which then checks its timers.
+    guest.check(&format!("echo +{PAST_T1} >/run/clock; ip addr add 192.0.2.99/32 dev lo"))?;
+    wait_for(guest, NETWORKD_RENEW, 1)?;
+    wait_for(guest, NETWORKD_REPLY, replies + 1)?;
+    expect(count(guest, NETWORKD_SOLICIT) == solicits, || guest.read("dhcp6c.log"))?;
+    expect_addresses(fixture, line, prefix, "networkd after the Renew")?;
+    fixture.restore()?;
+    fixture.real_client()?.expect_undisturbed()?;
+    fixture.stop_real_client();
+    Ok(())
+}
+
+fn with_dhcp6c(fixture: &mut ChaosFixture) -> Result<()> {
+    let client = fixture.redial_as(USER, &["+ipv6"])?;
+    global_address(client.guest(), client.interface())?;
+    start_dhcp6c(client.guest())?;
+    let line = ClientAddresses::of(client)?;
+    let prefix = delegated(fixture, line)?;
     expect_addresses(fixture, line, prefix, "at first")?;
 
     let first = owner(fixture, line)?;
@@ -86,7 +131,7 @@ pub(crate) fn renew_and_rebind(fixture: &mut ChaosFixture) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the client's addresses are unchanged, that all nodes have its prefix, and that both addresses
+/// Checks that the client's addresses are unchanged, that all nodes have its prefix, and that each address
 /// can ping the core.
 fn expect_addresses(
     fixture: &ChaosFixture,
@@ -95,16 +140,12 @@ fn expect_addresses(
     when: &str,
 ) -> Result<()> {
     let client = fixture.real_client()?;
-    let found = ClientAddresses {
-        link: global_address(client.guest(), client.interface())?,
-        lan: global_address(client.guest(), "eth0")?,
-    };
-    expect((found.link, found.lan) == (line.link, line.lan), || {
-        format!("{when}: the client had {line:?} and has {found:?}")
-    })?;
+    let found = ClientAddresses::of(client)?;
+    expect(found == line, || format!("{when}: the client had {line:?} and has {found:?}"))?;
+    expect(prefix.contains(&line.lan), || format!("{when}: {line:?} does not use {prefix}"))?;
     let known = delegated(fixture, line)?;
     expect(known == prefix, || format!("{when}: {prefix} has become {known}"))?;
-    for address in [line.link, line.lan] {
+    for address in [line.link, line.leased, line.lan] {
         let ping = client.guest().check(&format!("ping -6 -c 3 -i 0.2 -W 2 -I {address} {CORE6}"));
         ping.map_err(|error| Error::Unmet(format!("{when}: {error}")))?;
     }
@@ -133,6 +174,7 @@ fn delegated(fixture: &ChaosFixture, line: ClientAddresses) -> Result<Ipv6Net> {
 fn is_client_session(session: &SessionInfo, line: ClientAddresses) -> bool {
     let prefix: Option<Ipv6Net> = session.link_prefix.as_ref().and_then(|net| net.parse().ok());
     prefix.is_some_and(|prefix| prefix.contains(&line.link))
+        && session.ipv6_addresses == [line.leased.to_string()]
 }
 
 /// The node that owns the client's session.
@@ -149,13 +191,8 @@ fn owner(fixture: &ChaosFixture, line: ClientAddresses) -> Result<u8> {
     Err(Error::Unmet("no node owns the real client's session".into()))
 }
 
-/// Advances the client's clock, and sends a non-DHCPv6 datagram that wakes dhcp6c so that it checks its
-/// timers.
 fn advance_clock(guest: &Guest, seconds: u32) -> Result<()> {
-    guest.check(&format!(
-        "date -s @$(($(date +%s) + {seconds})) || exit 1\n\
-         timeout 1 tftp -g -r x -l /dev/null ::1 546; true"
-    ))?;
+    guest.check(&format!("date -s @$(($(date +%s) + {seconds})) || exit 1\n{WAKE_DHCP6C}"))?;
     Ok(())
 }
 

@@ -13,16 +13,18 @@ pub(super) fn run(received: &[u8]) {
     let dns = [Ipv6Addr::LOCALHOST; 8];
     let server = Server {
         duid: Duid::of_cluster("fuzz"),
-        delegated: "2001:db8:ff00::/56".parse().ok(),
-        link: "2001:db8:1::/64".parse().ok(),
+        addresses: &dns,
+        delegated: &["2001:db8:ff00::/56".parse().expect("a prefix")],
+        links: &["2001:db8:ff00:1::/64".parse().expect("a prefix")],
         dns: &dns,
+        options: &["24 domain isp.example".parse().expect("an option")],
     };
-    let Ok(reply) = build_reply(&server, received) else {
+    let Ok(reply) = build_reply(&server, received, &mut Default::default()) else {
         return;
     };
     assert!(reply.len() <= REPLY_BYTES_MAX);
     assert_matches!(reply[0], ADVERTISE | REPLY);
     assert_eq!(reply[1..4], received[1..4]);
     // A server must not respond to a server message.
-    assert!(build_reply(&server, &reply).is_err());
+    assert!(build_reply(&server, &reply, &mut Default::default()).is_err());
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_api::types::SessionInfo;
 use holdfast_host::{Error, Result};
-use holdfast_lab::dhcp6::{dns_servers, global_address, start_dhcp6c};
+use holdfast_lab::dhcp6::{dns_servers, global_address, leased_address, start_dhcp6c};
 use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
@@ -66,6 +66,13 @@ pub(crate) fn delegated(image: &Image) -> Result<()> {
     let address = with_daemon_log(&server, lan_address(&guest))?;
     let session = only_session(&server)?;
     expect_in(address, session.delegated_prefix.as_deref(), DELEGATED_POOL)?;
+    let leased = with_daemon_log(&server, leased_address(&guest, &interface))?;
+    expect_that(session.ipv6_addresses == [leased.to_string()], || format!("{leased}: {session:?}"))?;
+    with_daemon_log(&server, ping_both_ways(&lab, image, &guest, leased))?;
+    let log = guest.read("dhcp6c.log");
+    let is_settled =
+        log.split_once("receive reply").is_some_and(|(_, later)| !later.contains("send solicit"));
+    expect_that(is_settled, || log.clone())?;
     let advertised = with_daemon_log(&server, dns_servers(&guest))?;
     expect_that(advertised.iter().any(|server| server.to_string() == DNS6), || {
         format!("the client received {advertised:?}")

@@ -4,6 +4,7 @@
 use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::Prefix;
 use holdfast_lns::hold_down_transfer::ReusedPrefix;
+use holdfast_lns::rows::ipv6::PrefixKind;
 use holdfast_protocol::SessionIds;
 
 use super::*;
@@ -46,8 +47,8 @@ impl World {
             2 => grant.profile.grant.classes = vec![vec![0; TOO_LARGE]],
             3 => grant.replaces = self.random_used_address().map(|(_, holder)| holder),
             4 => grant.replaces = Some(SessionKey::new(key.0, key.1)),
-            5 => grant.delegated_prefix = prefix("2001:db8:5::/56"),
-            6 => grant.link_prefix = prefix("2001:db8:5:1::/64"),
+            5 => grant.prefixes.extend(prefix("2001:db8:5::/56").map(|net| (PrefixKind::Delegated, net))),
+            6 => grant.prefixes.extend(prefix("2001:db8:5:1::/64").map(|net| (PrefixKind::Link, net))),
             7 => grant
                 .inherits
                 .push(ReusedPrefix { network: Prefix::host(shared.into()), from: b"nobody".to_vec() }),

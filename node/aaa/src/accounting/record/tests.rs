@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_cluster::records::{Identity, NcpRow, Opened, SessionRow, TunnelRow};
+use holdfast_cluster::records::{Grant, Identity, NcpRow, Opened, Prefix, SessionRow, TunnelRow};
 use holdfast_cluster::table::PendingRecord;
 use holdfast_protocol::TunnelId;
 

@@ -495,7 +495,7 @@ fn a_prefix_of_128_bits_is_an_address() {
     let address: std::net::Ipv6Addr = "2001:db8:7:9::a:b".parse().expect("valid address");
     let prefix = [&[0, 128], &address.octets()[..]].concat();
     let (as_prefix, as_address) = (login("", &[(0, 97, &prefix)]), login("", &[(0, 168, &address.octets())]));
-    assert_eq!(as_prefix.accepted().interface_id, Some([0, 0, 0, 0, 0, 10, 0, 11]));
+    assert_eq!(as_prefix.accepted().prefixes[0].1.fixed(), Some(address.into()));
     assert_eq!(as_prefix.profile, as_address.profile);
 }
 

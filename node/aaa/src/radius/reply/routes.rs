@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use holdfast_config::values::reserved_networks::ROUTES_MAX;
 use holdfast_lns::subscriber_profile::{Route, SubscriberProfile};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
@@ -10,9 +11,6 @@ use crate::radius::{Attribute, AttributeValueError};
 
 const FORMAT: &str = "must be \"PREFIX/LENGTH GATEWAY METRIC\"";
 const UNUSED_WORDS: &str = "the route applies, but further words such as a name or a second metric do not";
-
-/// Maximum routes per subscriber. Further routes are reported as invalid.
-pub(crate) const ROUTES_MAX: usize = 64;
 
 /// Parses `PREFIX[/LENGTH] [GATEWAY [METRIC ...]]` (RFC 2865 §5.22), or Cisco's `PREFIX MASK ...`. The
 /// gateway is ignored, because the subscriber is always the next hop.
@@ -109,7 +107,9 @@ pub(super) fn add_route(
     a: &Attribute<'_>,
     (route, outcome): (Route, Outcome),
 ) -> Result<Outcome, AttributeValueError> {
-    if profile.routes.len() >= ROUTES_MAX {
+    // IPv6 routes get the places that remain, so they never displace an IPv4 route.
+    let is_ipv4 = |route: &&Route| route.net.addr().is_ipv4();
+    if is_ipv4(&&route) && profile.routes.iter().filter(is_ipv4).count() >= ROUTES_MAX {
         return Err(a.wrong("a subscriber may have at most 64 routes"));
     }
     profile.routes.push(route);

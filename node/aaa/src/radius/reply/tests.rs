@@ -4,12 +4,12 @@ use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 
 use holdfast_cluster::records::Service;
+use holdfast_config::values::reserved_networks::ROUTES_MAX;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment};
 use ipnet::IpNet;
 use proptest::prelude::*;
 
 use super::addresses_dns_and_mtu::{NAS_PICKS, USER_PICKS};
-use super::routes::ROUTES_MAX;
 use super::*;
 use crate::Policies;
 use crate::radius::Builder;
@@ -66,6 +66,15 @@ fn invalid_attributes(write: impl FnOnce(&mut Builder)) -> Vec<String> {
         (LoginDecision::Accept(_), invalid) => invalid,
         other => panic!("{other:?}"),
     }
+}
+
+/// The IPv6 networks and pools of a profile, in their order.
+fn prefixes(profile: &SubscriberProfile) -> String {
+    let all = profile.prefixes.iter().map(|(kind, source)| match source {
+        PrefixAssignment::Fixed(net) => format!("{kind:?} {net}"),
+        PrefixAssignment::Pool(name) => format!("{kind:?} pool {}", name.clone().unwrap_or_default()),
+    });
+    Vec::from_iter(all).join(", ")
 }
 
 fn net(text: &str) -> IpNet {
@@ -130,9 +139,7 @@ fn all_known_reply_attributes_are_applied() {
     );
     assert_eq!(profile.max_sessions, None, "Port-Limit is about the links of a bundle");
     assert_eq!(profile.interface_id, Some([1; 8]));
-    let fixed = |text: &str| Some(PrefixAssignment::Fixed(text.parse().expect("a prefix")));
-    assert_eq!(profile.link_prefix, fixed("2001:db8:1::/64"));
-    assert_eq!(profile.delegated_prefix, fixed("2001:db8:100::/56"));
+    assert_eq!(prefixes(&profile), "Link 2001:db8:1::/64, Delegated 2001:db8:100::/56");
     assert_eq!(profile.dns, [Ipv4Addr::new(10, 0, 0, 53), Ipv4Addr::new(10, 0, 0, 54)]);
     assert_eq!(profile.dns6.len(), 1);
     let identity = &profile.grant.identity;
@@ -166,8 +173,7 @@ fn ipv6_pool_attributes_select_prefix_pools() {
         b.text(100, "link").text(171, "pd");
     })
     .expect("accepted");
-    let pool = |name: &str| Some(PrefixAssignment::Pool(Some(name.to_owned())));
-    assert_eq!((profile.link_prefix, profile.delegated_prefix), (pool("link"), pool("pd")));
+    assert_eq!(prefixes(&profile), "Link pool link, Delegated pool pd");
 }
 
 #[test]
@@ -298,7 +304,7 @@ fn harmless_invalid_attributes_are_ignored_and_reported() {
     begins(wrong(&|b| b.text(22, "10.0.0.0/33 0.0.0.0 1")), "Framed-Route");
     begins(wrong(&|b| b.text(99, "fast")), "Framed-IPv6-Route");
     begins(wrong(&|b| b.octets(96, &[0; 8])), "Framed-Interface-Id");
-    begins(wrong(&|b| b.octets(97, &[0, 64])), "Framed-IPv6-Prefix: must be a prefix of unicast");
+    begins(wrong(&|b| b.octets(97, &[0, 64])), "Framed-IPv6-Prefix: must be a unicast address or prefix");
     begins(wrong(&|b| b.octets(123, &[0, 200])), "Delegated-IPv6-Prefix");
     begins(wrong(&|b| b.vendor(311, 28, &[0; 4])), "MS-Primary-DNS-Server");
     begins(
@@ -418,45 +424,91 @@ fn reply_can_select_ipv6_only_or_ipv4_only() {
     let none = Ipv4Addr::UNSPECIFIED;
     let profile = accept(|b| _ = b.ipv4(8, none).text(100, "links")).expect("accepted");
     assert_eq!(profile.ipv4, None);
-    let links = Some(PrefixAssignment::Pool(Some("links".to_owned())));
-    assert_eq!(profile.link_prefix, links);
-    let delegated = accept(|b| _ = b.ipv4(8, none).text(171, "sites")).expect("accepted");
-    assert_eq!((delegated.ipv4, delegated.link_prefix), (None, None));
-    let nothing = accept(|b| _ = b.ipv4(8, none)).expect_err("nothing is left");
-    assert!(nothing.contains("Framed-IP-Address") && nothing.contains("assigns no IPv6 prefix"), "{nothing}");
+    assert_eq!(prefixes(&profile), "Link pool links");
     // A reply without IPv6 attributes assigns no prefixes.
-    let ipv4 = accept(|_| {}).expect("accepted");
-    assert_eq!((ipv4.link_prefix, ipv4.delegated_prefix), (None, None));
+    assert_eq!(prefixes(&accept(|_| {}).expect("accepted")), "");
 }
 
 #[test]
-fn framed_ipv6_address_is_split_into_prefix_and_interface_id() {
-    let address = "2001:db8:7:9::a:b".parse().expect("valid address");
-    let prefix = || PrefixAssignment::Fixed("2001:db8:7:9::/64".parse().expect("a prefix"));
-    let other = "2001:db8:7:a::/64".parse().expect("a prefix");
-    let own = "2001:db8:7:9::/64".parse().expect("a prefix");
-    let alike: [&dyn Fn(&mut Builder); 3] =
-        [&|b| _ = b.ipv6(168, address), &|b| _ = b.vendor(6527, 99, &address.octets()), &|b| {
-            _ = b.ipv6(168, address).prefix(97, own).octets(96, &[0, 0, 0, 0, 0, 10, 0, 11])
-        }];
+fn single_address_takes_no_prefix_and_fixes_the_interface_id_only_inside_one() {
+    let address: std::net::Ipv6Addr = "2001:db8:7:9::a:b".parse().expect("valid address");
+    let alike: [&dyn Fn(&mut Builder); 6] = [
+        &|b| _ = b.ipv6(168, address),
+        &|b| _ = b.prefix(97, address.into()).ipv6(168, address),
+        &|b| _ = b.vendor(6527, 99, &address.octets()),
+        &|b| _ = b.vendor(2011, 158, &address.octets()),
+        &|b| _ = b.vendor(9, 1, b"addrv6=2001:db8:7:9::a:b"),
+        &|b| _ = b.vendor(9, 1, b"ipv6:addrv6=2001:DB8:7:9::A:B").text(172, "unused"),
+    ];
     for write in alike {
         let profile = accept(write).expect("accepted");
-        assert_eq!(profile.link_prefix, Some(prefix()));
-        assert_eq!(profile.interface_id, Some([0, 0, 0, 0, 0, 10, 0, 11]));
+        assert_eq!((prefixes(&profile).as_str(), profile.interface_id), ("Link 2001:db8:7:9::a:b/128", None));
     }
-    let invalid: [&dyn Fn(&mut Builder); 3] = [
-        &|b| _ = b.ipv6(168, address).prefix(97, other),
-        &|b| _ = b.ipv6(168, address).octets(96, &[1; 8]),
-        &|b| _ = b.ipv6(168, "2001:db8:7:9::".parse().expect("valid address")),
-    ];
-    for write in invalid {
-        assert!(invalid_attributes(write)[0].starts_with("Framed-IPv6-Address"));
+    for (link, id) in [("2001:db8:7:9::/64", Some([0, 0, 0, 0, 0, 10, 0, 11])), ("2001:db8:7:a::/64", None)] {
+        let profile = accept(|b| _ = b.ipv6(168, address).prefix(97, link.parse().expect("a prefix")))
+            .expect("accepted");
+        assert_eq!(
+            (prefixes(&profile), profile.interface_id),
+            (format!("Link {link}, Link {address}/128"), id)
+        );
     }
-    // Stateful-IPv6-Address-Pool selects the link prefix pool, unless Framed-IPv6-Pool is present.
-    let pool = |write: fn(&mut Builder)| accept(write).expect("accepted").link_prefix;
-    let named = |name: &str| Some(PrefixAssignment::Pool(Some(name.to_owned())));
-    assert_eq!(pool(|b| _ = b.text(172, "addresses")), named("addresses"));
-    assert_eq!(pool(|b| _ = b.text(172, "addresses").text(100, "links")), named("links"));
+    let pools = |write: fn(&mut Builder)| prefixes(&accept(write).expect("accepted"));
+    assert_eq!(pools(|b| _ = b.text(172, "a")), "Link pool a");
+    assert_eq!(pools(|b| _ = b.text(172, "a").text(100, "a")), "Link pool a");
+    assert_eq!(pools(|b| _ = b.text(172, "a").text(100, "links")), "Link pool links, Link pool a");
+}
+
+#[test]
+fn vendors_ipv6_attributes_mean_the_same_as_the_standard_ones() {
+    for (vendor, kind, value, expected) in [
+        (6527, 131, "p", "Delegated pool p"),
+        (6527, 181, "p", "Link pool p"),
+        (2011, 191, "p", "Delegated pool p"),
+        (9, 1, "ipv6:delegated-ipv6-pool=p", "Delegated pool p"),
+        (9, 1, "delegated-ipv6-pool=p", "Delegated pool p"),
+        (9, 1, "ipv6:addr-pool=p", "Link pool p"),
+        (9, 1, "ipv6:ipv6-addr-pool=p", "Link pool p"),
+        (9, 1, "addr-pool=p", ""),
+        (9, 1, "ipv6:stateful-ipv6-address-pool=p", "Link pool p"),
+        (9, 1, "lcp:interface-config=peer default ipv6 pool p", "Link pool p"),
+        (9, 1, "ipv6:prefix#1=2001:db8:1::/64 0 0 onlink autoconfig", "Link 2001:db8:1::/64"),
+        (9, 1, "ipv6:delegated-prefix=2001:DB8:1::/48", "Delegated 2001:db8:1::/48"),
+    ] {
+        let profile = accept(|b| _ = b.vendor(vendor, kind, value.as_bytes())).expect("accepted");
+        assert_eq!(prefixes(&profile), expected, "{value}");
+    }
+    let pairs =
+        ["ipv6:route#1=2001:db8:b::/48", "ip:addr=192.0.2.9", "ipv6:ipv6-dns-servers-addr=2001:db8::53"];
+    let profile =
+        accept(|b| pairs.iter().for_each(|pair| _ = b.vendor(9, 1, pair.as_bytes()))).expect("accepted");
+    assert_eq!((profile.routes[0].net, profile.dns6.len()), (net("2001:db8:b::/48"), 1));
+    assert_eq!(profile.ipv4, Some(AddressAssignment::Fixed([192, 0, 2, 9].into())));
+    for name in [&b"aftr.isp.example"[..], b"\x04aftr\x03isp\x07example\0"] {
+        let profile = accept(|b| _ = b.octets(144, name)).expect("accepted");
+        assert_eq!(profile.grant.ipv6.expect("a name").aftr_name, "aftr.isp.example");
+    }
+}
+
+#[test]
+fn no_address_prefix_or_pool_is_dropped_in_silence() {
+    let prefix = |text: &str| text.parse().expect("a prefix");
+    let mut b = Builder::new(Code::ACCESS_ACCEPT, 1);
+    b.ipv4(8, [192, 0, 2, 1].into()).ipv4(8, [192, 0, 2, 2].into()).text(88, "a");
+    b.text(100, "a").text(100, "b").text(171, "c").text(99, "nonsense").text(144, "no name");
+    b.prefix(123, prefix("2001:db8:1::/48"))
+        .prefix(123, prefix("2001:db8:2::/80"))
+        .prefix(97, prefix("fe80::/64"));
+    let octets = b.finish_reply(b"s", &[0; 16]).expect("packet fits");
+    let reply = read(&Packet::parse(&octets).expect("well-formed"), &request_info());
+    let LoginDecision::Accept(profile) = reply.decision else { panic!("{reply:?}") };
+    assert_eq!(prefixes(&profile), "Link pool a, Delegated 2001:db8:1::/48, Delegated 2001:db8:2::/80");
+    let reported = reply.findings.iter().filter(|finding| finding.outcome != Outcome::Applied);
+    assert_eq!(
+        Vec::from_iter(reported.map(|finding| finding.item.whole.kind)),
+        [8, 88, 100, 171, 99, 144, 97]
+    );
+    let withheld = Vec::from_iter(profile.withheld.iter().map(|it| it.value.as_str()));
+    assert_eq!(withheld, ["Framed-IPv6-Route", "DS-Lite-Tunnel-Name", "Framed-IPv6-Prefix"]);
 }
 
 #[test]

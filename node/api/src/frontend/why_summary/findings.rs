@@ -52,6 +52,7 @@ pub(crate) fn check_session(session: &SessionInfo) -> Vec<DiagnosisFinding> {
     findings.extend(unverified(session));
     findings.extend(super::quota::used_up(session));
     findings.extend(check_filters(session, &diagnosis));
+    findings.extend(super::ipv6::findings(session, &diagnosis.ipv6));
     findings.extend(at_rate_limit(session, &diagnosis));
     findings.extend(diagnosis.dropped.iter().map(dropped));
     findings.extend(match diagnosis.is_ipcp_down {

@@ -50,6 +50,8 @@ pub(super) fn summarize_online(
     if let Some(ipsec) = ipsec.filter(|ipsec| !ipsec.is_missing && report.sessions_total <= 1) {
         summary.notes.push(format!("IPsec protects the tunnel: {}.", ipsec.text));
     }
+    let diagnosis = session.diagnosis.iter().filter(|_| report.sessions_total <= 1);
+    summary.notes.extend(diagnosis.flat_map(|diagnosis| super::ipv6::notes(session, &diagnosis.ipv6)));
     summary.notes.extend(super::sources::rate_notes(&report.sessions));
     summary.notes.extend(super::quota::notes(&report.sessions));
     let line = line_quality(session).filter(|_| report.sessions_total <= 1);

@@ -1,35 +1,27 @@
-//! Applies `[login]` to a subscriber who was accepted: default pools, address families, and one session per user.
-//! The last does not apply to a line with `multi_line`.
+//! Applies `[login] duplicate`, which can limit a user to one session. It does not apply to a line with `multi_line`.
 
-use holdfast_aaa::{Rejection, default_pools_and_families};
+use holdfast_aaa::Rejection;
 use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::Why;
 use holdfast_config::{AddressSpace, Duplicate};
 use holdfast_lns::session::LoginDenial;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_protocol::SessionIds;
-use holdfast_telemetry::metrics::Counter;
 
 use super::sessions_per_user;
 use crate::engine::ControlPlaneState;
 
-/// Completes the profile, and returns the user's earlier session if this login replaces it.
+/// Returns the user's earlier session if this login replaces it.
 ///
 /// # Errors
-/// The subscriber would have no address, or is online already and may not log in twice.
+/// The subscriber is online already and may not log in twice.
 pub(crate) fn admit(
     shared: &ControlPlaneState,
     space: AddressSpace<'_>,
     ids: SessionIds,
     name: &[u8],
-    profile: &mut SubscriberProfile,
+    profile: &SubscriberProfile,
 ) -> Result<Option<SessionKey>, LoginDenial> {
-    let tunnel = shared.directory.tunnel(ids.0);
-    let lac = super::authentication::lac_profile(tunnel.as_ref(), space.config)?;
-    default_pools_and_families::apply_defaults(space, lac, profile).map_err(|error| {
-        shared.metrics.count(Counter::PoolExhausted);
-        LoginDenial::new("No address available", Why::Misconfigured, error.to_string())
-    })?;
     match space.config.login.duplicate_of(&profile.user) {
         _ if profile.grant.multi_line.is_some() || profile.grant.unverified.is_some() => Ok(None),
         Duplicate::Allow => Ok(None),

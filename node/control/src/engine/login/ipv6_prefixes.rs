@@ -1,12 +1,14 @@
 //! Assigns IPv6 prefixes to a subscriber, as [`super::authorization`] assigns the IPv4 address.
 
 use holdfast_aaa::address_conflict::{DisplacedSession, FixedAddressClaim};
-use holdfast_aaa::prefixes::{PrefixError, PrefixKind, SessionPrefixes};
-use holdfast_config::AddressSpace;
+use holdfast_aaa::prefixes::PrefixError;
+use holdfast_cluster::records::WithheldCause;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::hold_down_transfer::ReusedPrefix;
 use holdfast_lns::ipv6;
 use holdfast_lns::rows::grant_row;
+use holdfast_lns::rows::ipv6::{PrefixKind, SessionPrefixes, addresses};
+use holdfast_lns::session::AuthorizedLogin;
 use holdfast_lns::subscriber_profile::{PrefixAssignment, SubscriberProfile};
 use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_telemetry::metrics::Counter;
@@ -20,111 +22,117 @@ use crate::engine::ControlPlaneState;
 /// The IPv6 prefixes that a login gets.
 #[derive(Debug, Default)]
 pub(crate) struct AssignedPrefixes {
-    /// The link prefix and the delegated one.
-    pub pair: SessionPrefixes,
+    pub prefixes: SessionPrefixes,
+    /// See [`holdfast_lns::session::AuthorizedLogin::unclaimed`].
+    pub unclaimed: Vec<Ipv6Net>,
     /// The session that the login replaces, for its address or for a prefix.
     pub displaced: Option<DisplacedSession>,
-    /// Why a fixed prefix is missing, if another session has or had it.
-    pub conflict: Option<PrefixError>,
 }
 
-/// Assigns a session's prefixes. If a prefix is not available, the subscriber goes without it and keeps IPv4.
+/// Assigns a session's prefixes. One that is not available is withheld, and the subscriber keeps the others and IPv4.
 /// `displaced` is the session that the login replaces for its IPv4 address.
 pub(crate) fn assign(
     shared: &ControlPlaneState,
-    space: AddressSpace<'_>,
     claim: FixedAddressClaim<'_>,
     displaced: Option<DisplacedSession>,
-    profile: &SubscriberProfile,
-    span: impl Fn() -> EnteredSpan,
+    profile: &mut SubscriberProfile,
 ) -> AssignedPrefixes {
     let mut assigned = AssignedPrefixes { displaced, ..AssignedPrefixes::default() };
-    let without = |why: &str| {
-        let _span = span();
-        let (user, why) = (names::printable(claim.user), names::printable(why));
-        shared.metrics.count(Counter::PrefixExhausted);
-        throttled!(of shared.lac(claim.session.0) => warn, %user, "no IPv6 prefix: {why}");
-    };
-    for (purpose, assignment) in
-        [(PrefixKind::Delegated, &profile.delegated_prefix), (PrefixKind::Link, &profile.link_prefix)]
-    {
-        let Some(assignment) = assignment else { continue };
-        if let PrefixAssignment::Fixed(prefix) = assignment
-            && let Some(why) = space.prefix_error(*prefix, purpose == PrefixKind::Link)
-        {
-            without(&why);
-            continue;
-        }
-        match reserve(shared, space.id(), claim, purpose, assignment, &mut assigned) {
-            Ok(prefix) => assigned.pair[purpose as usize] = prefix,
-            Err(error) => {
-                without(&error.to_string());
-                if matches!(assignment, PrefixAssignment::Fixed(_)) {
-                    assigned.conflict = Some(error);
-                }
+    if profile.prefixes.is_empty() {
+        return assigned;
+    }
+    // The largest first, because a network inside another one needs no reservation. Pools come last.
+    let mut wanted = Vec::from_iter(profile.prefixes.iter().cloned().enumerate());
+    wanted.sort_by_key(|(_, (_, source))| source.fixed().map_or(u8::MAX, |net| net.prefix_len()));
+    let (mut granted, mut nets) = (vec![None; wanted.len()], Vec::new());
+    for (at, (kind, source)) in wanted {
+        match reserve(shared, profile.vrf_id(), claim, (kind, &source), &nets, &mut assigned) {
+            Ok(net) => {
+                granted[at] = net.map(|net| (kind, net));
+                nets.extend(net);
             }
+            Err(error) => profile.withhold(cause(&error), source, error.to_string()),
         }
     }
-    assigned
+    shared.subscribers.lock_prefixes().of(profile.vrf_id()).cancel_others(claim.session, &nets);
+    AssignedPrefixes { prefixes: granted.into_iter().flatten().collect(), ..assigned }
 }
 
+const fn cause(error: &PrefixError) -> WithheldCause {
+    match error {
+        PrefixError::Exhausted { .. } => WithheldCause::PoolExhausted,
+        PrefixError::NoPool(_) => WithheldCause::UnknownPool,
+        PrefixError::Taken { .. } | PrefixError::Refused(_) | PrefixError::Resting { .. } => {
+            WithheldCause::InUse
+        }
+    }
+}
+
+/// `earlier` has the networks that this login has got so far.
 fn reserve(
     shared: &ControlPlaneState,
     vrf: VrfId,
     claim: FixedAddressClaim<'_>,
-    purpose: PrefixKind,
-    assignment: &PrefixAssignment,
+    (kind, source): (PrefixKind, &PrefixAssignment),
+    earlier: &[Ipv6Net],
     assigned: &mut AssignedPrefixes,
 ) -> Result<Option<Ipv6Net>, PrefixError> {
     let now = shared.now().monotonic;
     let mut all = shared.subscribers.lock_prefixes();
     let prefixes = all.of(vrf);
-    match assignment {
-        PrefixAssignment::Fixed(prefix) => {
-            // Many ISPs take the link prefix from the delegated one, which is reserved already.
-            let delegated = assigned.pair[PrefixKind::Delegated as usize];
-            if !delegated.is_some_and(|delegated| delegated.contains(prefix))
-                && !shared_addresses::joins(
-                    shared,
-                    claim.session,
-                    (*prefix).into(),
-                    prefixes.claimant(*prefix),
-                )
-            {
-                let last_user = prefixes.inherited_from(now, *prefix, claim.user);
-                let claim = shared_addresses::claim_after(shared, claim, (*prefix).into(), last_user);
-                assigned.displaced =
-                    prefixes.reserve_fixed(now, purpose, *prefix, claim, assigned.displaced)?;
-            }
-            Ok(Some(*prefix))
+    match *source {
+        // Many ISPs take the link prefix from the delegated one.
+        PrefixAssignment::Fixed(prefix) if earlier.iter().any(|net| net.contains(&prefix)) => {
+            Ok(Some(prefix))
         }
-        PrefixAssignment::Pool(pool) => {
+        PrefixAssignment::Fixed(prefix) => {
+            if let Some((ids, user)) = prefixes.neighbour(prefix, claim.user)
+                && let Some(neighbour) = shared.directory.session(ids.0, ids.1)
+                && addresses(&neighbour.row).any(|own| own == prefix.addr())
+            {
+                return Err(PrefixError::Taken { prefix, user: user.to_owned() });
+            }
+            if !shared_addresses::joins(shared, claim.session, prefix.into(), prefixes.claimant(prefix)) {
+                let last_user = prefixes.inherited_from(now, prefix, claim.user);
+                let claim = shared_addresses::claim_after(shared, claim, prefix.into(), last_user);
+                assigned.displaced = prefixes.reserve_fixed(now, kind, prefix, claim, assigned.displaced)?;
+            }
+            assigned.unclaimed.extend(prefixes.is_covered(now, prefix).then_some(prefix));
+            Ok(Some(prefix))
+        }
+        PrefixAssignment::Pool(ref pool) => {
             let published = shared.table.published();
             let is_own = |group| published.owner(group) == published.me();
             let request = authorization::allocation_request(shared, claim.session, &is_own);
-            prefixes.reserve(now, claim.session, claim.user, purpose, pool.as_deref(), request)
+            prefixes.reserve(now, (claim.session, claim.user), (kind, pool.as_deref()), request, earlier)
         }
     }
 }
 
-/// The prefixes of a session that another user had until recently.
-pub(crate) fn reused_prefixes(
+/// Counts and logs what a login has not got.
+pub(crate) fn report_withheld(
     shared: &ControlPlaneState,
-    vrf: VrfId,
-    user: &str,
-    pair: SessionPrefixes,
-) -> Vec<ReusedPrefix> {
-    let now = shared.now().monotonic;
-    let mut all = shared.subscribers.lock_prefixes();
-    let prefixes = all.of(vrf);
+    tunnel: TunnelId,
+    profile: &SubscriberProfile,
+    span: impl Fn() -> EnteredSpan,
+) {
+    for withheld in &profile.withheld {
+        let _span = span();
+        let [user, value, why] =
+            [&profile.user, &withheld.value, &withheld.detail].map(|text| names::printable(text));
+        shared.metrics.count(Counter::PrefixExhausted);
+        throttled!(of shared.lac(tunnel) => warn, %user, %value, "no IPv6 prefix: {why}");
+    }
+}
+
+/// The prefixes of a session that another user had until recently.
+pub(crate) fn reused_prefixes(shared: &ControlPlaneState, login: &AuthorizedLogin) -> Vec<ReusedPrefix> {
     let from = |prefix: Ipv6Net| {
-        let from = prefixes.inherited_from(now, prefix, user)?;
+        let (now, mut all) = (shared.now().monotonic, shared.subscribers.lock_prefixes());
+        let from = all.of(login.profile.vrf_id()).inherited_from(now, prefix, &login.profile.user)?;
         Some(ReusedPrefix { network: grant_row::prefix(prefix.into()), from: names::bytes(from) })
     };
-    let mut inherited: Vec<_> = pair.into_iter().flatten().filter_map(from).collect();
-    // Both prefixes may be the same /64, which the table stores only once.
-    inherited.dedup();
-    inherited
+    login.claimed_prefixes().filter_map(from).collect()
 }
 
 /// Records that the table has rejected the prefixes reserved for this session. The next attempt gets different ones.

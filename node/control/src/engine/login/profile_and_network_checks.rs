@@ -1,28 +1,25 @@
-//! Checks a subscriber's profile before anything is reserved: the limits on sessions per user, routes and networks
-//! outside the pools, and conflicts with reserved ranges or the addresses of members and of the LAC.
-//!
-//! Both the configuration and a RADIUS server can be wrong. The subscriber is then refused, and the log says what
-//! cannot be assigned.
+//! Checks a subscriber's profile against what only a running node knows, before anything is reserved: the limits on
+//! sessions per user and on networks outside the pools, and the addresses of the members and the LAC.
 
 use holdfast_aaa::fixed_networks::{self, AssignmentError, NON_POOL_NETWORKS_MAX};
 use holdfast_aaa::local_users;
-use holdfast_cluster::records::Why;
+use holdfast_cluster::records::{Why, WithheldCause};
 use holdfast_config::AddressSpace;
 use holdfast_config::values::reserved_networks::InfrastructureAddresses;
 use holdfast_lns::session::LoginDenial;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_protocol::SessionIds;
+use holdfast_table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::names;
+use ipnet::IpNet;
 
+use super::authorization::NO_SERVICE;
 use super::sessions_per_user::{count_rejection, denial, other_sessions};
 use crate::engine::ControlPlaneState;
 
-/// Checks the profile. The network of a Framed-IP-Netmask becomes a route if it can belong exclusively to this
-/// subscriber.
-///
 /// # Errors
-/// The session limit is reached, or a network cannot be assigned.
+/// The user's session limit is reached, or the limit on networks, and the subscriber has such an IPv4 network.
 pub(crate) fn check(
     shared: &ControlPlaneState,
     space: AddressSpace<'_>,
@@ -34,51 +31,37 @@ pub(crate) fn check(
         count_rejection(shared, &rejection);
         return Err(denial(&rejection));
     }
-    check_networks(shared, space, ids, profile).map_err(|error| {
+    if shared.directory.outside() < NON_POOL_NETWORKS_MAX {
+        return Ok(());
+    }
+    let wholes = space.whole_networks();
+    let objection = |net: IpNet| {
+        let is_outside = !wholes.iter().any(|whole| whole.contains(&net));
+        is_outside
+            .then(|| AssignmentError::Outside.to_string())
+            .inspect(|_| shared.metrics.hit(Limit::OutsideNetworks))
+    };
+    profile.withhold_networks(WithheldCause::Limit, |net| objection(net.into()));
+    fixed_networks::fixed(profile).find_map(objection).map_or(Ok(()), |why| {
         shared.metrics.count(Counter::GrantMisfit);
-        let why = match error {
-            AssignmentError::Outside => {
-                shared.metrics.hit(Limit::OutsideNetworks);
-                Why::CallRefused
-            }
-            _ if profile.grant.identity.server_group.is_empty() => Why::Misconfigured,
-            _ => Why::RadiusUnusable,
-        };
-        LoginDenial::new("Service not available", why, error.to_string())
+        Err(LoginDenial::new(NO_SERVICE, Why::CallRefused, why))
     })
 }
 
-fn check_networks(
+/// Adds the addresses of the members and of the login's tunnel to those that no subscriber may have.
+pub(super) fn with_peers(
     shared: &ControlPlaneState,
-    space: AddressSpace<'_>,
-    ids: SessionIds,
-    profile: &mut SubscriberProfile,
-) -> Result<(), AssignmentError> {
-    if fixed_networks::fixed(profile).next().is_none() {
-        return Ok(());
-    }
-    let mut own = InfrastructureAddresses::in_space(space);
-    // Members and LACs are in the default VRF.
-    let is_default = space.vrf.is_none();
-    let members = shared.cluster.as_ref().filter(|_| is_default).map(|members| members.addresses());
-    for address in members.into_iter().flatten() {
+    tunnel: Option<&TunnelIndexEntry>,
+    mut own: InfrastructureAddresses,
+) -> InfrastructureAddresses {
+    for address in shared.cluster.iter().flat_map(|members| members.addresses()) {
         own = own.and(address, "the address of a member");
     }
-    if let Some(tunnel) = shared.directory.tunnel(ids.0).filter(|_| is_default) {
+    if let Some(tunnel) = tunnel {
         own = own.and(tunnel.peer.ip(), "the LAC's address");
         if let Some(local) = tunnel.local {
             own = own.and(local.ip(), "the local address of the tunnel");
         }
     }
-    fixed_networks::route_netmask(space, &own, profile);
-    fixed_networks::check(profile, &own)?;
-    if shared.directory.outside() >= NON_POOL_NETWORKS_MAX && has_outside_network(space, profile) {
-        return Err(AssignmentError::Outside);
-    }
-    Ok(())
-}
-
-fn has_outside_network(space: AddressSpace<'_>, profile: &SubscriberProfile) -> bool {
-    let wholes = space.whole_networks();
-    fixed_networks::fixed(profile).any(|net| !wholes.iter().any(|whole| whole.contains(&net)))
+    own
 }

@@ -5,13 +5,13 @@
 use std::net::IpAddr;
 
 use holdfast_aaa::FixedAddressClaim;
-use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::limits::LINES_PER_ADDRESS_MAX;
-use holdfast_cluster::records::{MultiLine, SessionRow, Why};
+use holdfast_cluster::records::{MultiLine, SessionRow, Why, WithheldCause};
 use holdfast_dataplane::bond::BondMode;
-use holdfast_lns::rows::grant_row;
+use holdfast_dataplane::vrf::VrfId;
+use holdfast_lns::rows::{grant_row, ipv6};
 use holdfast_lns::session::LoginDenial;
-use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
+use holdfast_lns::subscriber_profile::{AddressAssignment, SubscriberProfile};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_telemetry::metrics::{Counter, Limit};
 use ipnet::IpNet;
@@ -22,7 +22,7 @@ use crate::engine::ControlPlaneState;
 /// Derives the line's stored setting from the profile, whose policies must have been applied.
 ///
 /// # Errors
-/// Several lines share one of the addresses, and this login cannot join them. Or the line cannot be bonded.
+/// Several lines share the IPv4 address, and this login cannot join them. Such an IPv6 prefix is only withheld.
 pub(crate) fn admit(
     shared: &ControlPlaneState,
     ids: SessionIds,
@@ -30,29 +30,33 @@ pub(crate) fn admit(
     profile: &mut SubscriberProfile,
 ) -> Result<(), LoginDenial> {
     profile.grant.multi_line = setting(shared, name, profile);
-    check_bond(shared, ids, profile)?;
     shared.directory.customer_lines().set_granted(ids, profile.grant.multi_line.clone());
-    for net in fixed_networks(profile) {
-        let others = Vec::from_iter(
-            shared.directory.customer_lines().holders(profile.vrf_id(), net).filter(|other| *other != ids),
-        );
-        let (lines, can_join) = (others.len(), joins(shared, ids, net, others.first().copied()));
-        let why = match lines {
-            // A login can replace one session at most.
-            2.. if !can_join => {
-                "this login needs a policy with multi_line, and their user name or line group"
-            }
-            LINES_PER_ADDRESS_MAX.. => {
-                shared.metrics.hit(Limit::LinesPerAddress);
-                "that is the limit, so disconnect one of them"
-            }
-            _ => continue,
-        };
+    let (vrf, fixed) = (profile.vrf_id(), Vec::from_iter(fixed_networks(profile)));
+    let obstacle = |net: IpNet| obstacle(shared, ids, vrf, net);
+    profile.withhold_networks(WithheldCause::InUse, |net| {
+        Some(net.into()).filter(|net| fixed.contains(net)).and_then(obstacle)
+    });
+    fixed_networks(profile).find_map(obstacle).map_or(Ok(()), |detail| {
         shared.metrics.count(Counter::AddressTaken);
-        let detail = format!("{lines} lines share {net}; {why}");
-        return Err(LoginDenial::new(NO_ADDRESS, Why::AddressInUse, detail));
-    }
-    Ok(())
+        Err(LoginDenial::new(NO_ADDRESS, Why::AddressInUse, detail))
+    })
+}
+
+/// Why the login can neither join nor replace the lines that have `net`.
+fn obstacle(shared: &ControlPlaneState, ids: SessionIds, vrf: VrfId, net: IpNet) -> Option<String> {
+    let others =
+        Vec::from_iter(shared.directory.customer_lines().holders(vrf, net).filter(|other| *other != ids));
+    let (lines, can_join) = (others.len(), joins(shared, ids, net, others.first().copied()));
+    let why = match lines {
+        // A login can replace one session at most.
+        2.. if !can_join => "this login needs a policy with multi_line, and their user name or line group",
+        LINES_PER_ADDRESS_MAX.. => {
+            shared.metrics.hit(Limit::LinesPerAddress);
+            "that is the limit, so disconnect one of them"
+        }
+        _ => return None,
+    };
+    Some(format!("{lines} lines share {net}; {why}"))
 }
 
 /// Whether the login `ids` shares `net` with the session that the pools know as its holder. It then needs no
@@ -79,10 +83,10 @@ pub(crate) fn rival(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionR
     let vrf = directory.vrfs().granted((tunnel, row.id()?));
     let of_address =
         row.grant.ipv4_address().into_iter().flat_map(|address| directory.holders_in(vrf, address));
-    let of_prefixes =
-        prefixes_of_row(row).map(|prefix| shared.subscribers.lock_prefixes().of(vrf).user_of(prefix?));
+    let of_prefixes = ipv6::prefixes(&row.grant)
+        .filter_map(|(_, net)| shared.subscribers.lock_prefixes().of(vrf).user_of(net));
     of_address
-        .chain(of_prefixes.into_iter().flatten())
+        .chain(of_prefixes)
         .find(|holder| holder.0 != tunnel && directory.customer_lines().multi_line(*holder).is_none())
 }
 
@@ -102,22 +106,6 @@ pub(super) fn claim_after<'a>(
         true => FixedAddressClaim { horizon: u64::MAX, ..claim },
         false => claim,
     }
-}
-
-fn check_bond(
-    shared: &ControlPlaneState,
-    ids: SessionIds,
-    profile: &SubscriberProfile,
-) -> Result<(), LoginDenial> {
-    if profile.grant.multi_line.is_none() {
-        return Ok(());
-    }
-    let is_sequenced =
-        shared.directory.session(ids.0, ids.1).is_some_and(|call| call.row.sequencing_required);
-    holdfast_aaa::bonding::check(&shared.config.load(), profile, is_sequenced).map_err(|obstacle| {
-        shared.metrics.count(Counter::BondLoginsRejected);
-        LoginDenial::new("Service not available", Why::Misconfigured, obstacle.to_string())
-    })
 }
 
 fn setting(shared: &ControlPlaneState, name: &[u8], profile: &SubscriberProfile) -> Option<Box<MultiLine>> {
@@ -140,9 +128,5 @@ fn fixed_networks(profile: &SubscriberProfile) -> impl Iterator<Item = IpNet> {
         Some(AddressAssignment::Fixed(address)) => Some(IpAddr::V4(address).into()),
         Some(AddressAssignment::Pool(_)) | None => None,
     };
-    let prefixes = [&profile.link_prefix, &profile.delegated_prefix].map(|prefix| match prefix {
-        Some(PrefixAssignment::Fixed(prefix)) => Some(IpNet::V6(prefix.trunc())),
-        Some(PrefixAssignment::Pool(_)) | None => None,
-    });
-    address.into_iter().chain(prefixes.into_iter().flatten())
+    address.into_iter().chain(profile.fixed_prefixes().map(IpNet::V6))
 }

@@ -92,6 +92,7 @@ impl SessionEngine {
                 phase: CallSetupPhase::Switching,
                 user: switching.user().to_vec(),
                 problem: None,
+                ipv6: Default::default(),
             });
         }
         let state = self.login.as_ref().map(|login| &login.state);

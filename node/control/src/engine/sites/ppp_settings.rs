@@ -2,6 +2,7 @@
 
 use holdfast_cluster::records::{Grant, Why};
 use holdfast_config::Config;
+use holdfast_lns::rows::ipv6::PrefixKind;
 use holdfast_lns::rows::service_sources::Origin;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
@@ -46,7 +47,7 @@ pub fn grant(shared: &ControlPlaneState, name: &str) -> Result<AuthorizedLogin, 
     let mut profile = SubscriberProfile {
         user: display_name(name),
         ipv4: site.ipv4.then_some(AddressAssignment::Pool(None)),
-        link_prefix: site.ipv6.then_some(PrefixAssignment::Pool(None)),
+        prefixes: Vec::from_iter(site.ipv6.then_some((PrefixKind::Link, PrefixAssignment::Pool(None)))),
         routes: site.routes.clone(),
         mppe: Some(site.mppe.mode()),
         grant: Grant::of_policy(site.policy.clone().unwrap_or_default()),

@@ -22,7 +22,7 @@ const SYN: u8 = 2;
 const TAG: [u8; 4] = [0x81, 0, 0x20, 7];
 
 /// The header variants that a LAC may use, and an optional corruption of the UDP payload.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct DatagramVariant {
     tos: u8,
     is_tagged: bool,
@@ -282,6 +282,24 @@ fn both_paths_agree_for_a_routed_subscriber_network() {
     let mut owner = session(4, 11, [10, 0, 1, 1]);
     owner.routes = vec!["10.0.0.0/28".parse().expect("a prefix")];
     compare(&tunnel(4), owner);
+}
+
+#[test]
+#[ignore = "needs root: run by the test command"]
+fn ds_lite_of_a_single_address_takes_the_fast_path() {
+    let (entry, mut owner) = (tunnel(4), session(4, 11, [10, 0, 0, 1]));
+    (owner.ipv6, owner.routes) = (true, vec!["2001:db8:77::a/128".parse().expect("a prefix")]);
+    let mut bed = XdpFixture::new(std::slice::from_ref(&entry), &[owner]);
+    let plain = DatagramVariant::default();
+    for (source, is_own) in [(0xa, true), (0xb, false)] {
+        let address = |last| std::net::Ipv6Addr::new(0x2001, 0xdb8, 0x77, 0, 0, 0, 0, last).octets();
+        let aftr = std::net::Ipv6Addr::new(0x2001, 0xdb8, 0x99, 0, 0, 0, 0, 1).octets();
+        let packet = [&[0x60, 0, 0, 0, 0, 20, 4, 64][..], &address(source), &aftr, &[0x45; 20]].concat();
+        let up = bed.compare_upstream(&entry, &plain, &packet).expect("both paths agree");
+        let down =
+            bed.compare_downstream(&entry, &plain, &swap_addresses(&packet)).expect("both paths agree");
+        assert_eq!([up, down], [is_own; 2], "{:?}", bed.kernel.outcome_counts());
+    }
 }
 
 #[test]

@@ -219,7 +219,7 @@ impl Client {
         }
         let mut association = [&self.association[..], &[0; 8]].concat();
         if let Some(lease) = &self.lease {
-            put_prefix(&mut association, lease.prefix, 0, 0);
+            put_prefix(&mut association, lease.prefix, [0; 2], None);
         }
         writer.option(code::IA_PD, &association);
         writer.finish()
@@ -302,8 +302,10 @@ mod tests {
         text.parse().expect("a prefix")
     }
 
-    fn server(delegated: Option<Ipv6Net>) -> Server<'static> {
-        Server { duid: Duid::of_cluster("isp-1"), delegated, link: None, dns: &[] }
+    fn answer(delegated: Option<Ipv6Net>, request: &[u8]) -> Vec<u8> {
+        let server =
+            Server { duid: Duid::of_cluster("isp-1"), delegated: delegated.as_slice(), ..Server::default() };
+        build_reply(&server, request, &mut Default::default()).expect("a reply")
     }
 
     /// Sends the next message to Holdfast's own server, handles the reply, and returns the type of the sent
@@ -311,7 +313,7 @@ mod tests {
     fn exchange(client: &mut Client, delegated: Option<Ipv6Net>) -> u8 {
         let now = client.poll_timeout();
         let sent = client.handle_timeout(now, duid()).expect("the timer is due");
-        let reply = build_reply(&server(delegated), &sent).expect("a reply");
+        let reply = answer(delegated, &sent);
         client.handle_message(now, duid(), &reply);
         sent[0]
     }
@@ -339,8 +341,7 @@ mod tests {
         let ours = net("2001:db8:200::/56");
         let mut client = Client::begin(START, "berlin", None, 1);
         let solicit = client.handle_timeout(START, duid()).expect("the timer is due");
-        let advertise = build_reply(&server(Some(ours)), &without_option(&solicit, code::RAPID_COMMIT))
-            .expect("answered");
+        let advertise = answer(Some(ours), &without_option(&solicit, code::RAPID_COMMIT));
         assert!(!client.handle_message(START, duid(), &advertise));
         assert_eq!(exchange(&mut client, Some(ours)), message::REQUEST);
         assert_eq!(client.prefix(), Some(ours));
@@ -376,7 +377,7 @@ mod tests {
         for kind in [message::REBIND, message::RENEW] {
             let now = client.poll_timeout();
             let request = client.handle_timeout(now, duid()).expect("the timer is due");
-            let reply = build_reply(&server(ours), &request).expect("a reply");
+            let reply = answer(ours, &request);
             client.handle_message(now, duid(), &without_option(&reply, code::IA_PD));
             assert_eq!(client.prefix(), ours);
             assert_eq!(exchange(&mut client, ours), kind);

@@ -1,5 +1,7 @@
 //! Parses and encodes DHCPv6 options (RFC 8415 §21).
 
+use std::net::Ipv6Addr;
+
 use ipnet::Ipv6Net;
 
 /// Codes (IANA "DHCPv6 Option Codes").
@@ -17,6 +19,7 @@ pub(super) mod code {
     pub(in crate::ipv6::dhcp6) const DNS_SERVERS: u16 = 23;
     pub(in crate::ipv6::dhcp6) const IA_PD: u16 = 25;
     pub(in crate::ipv6::dhcp6) const IA_PREFIX: u16 = 26;
+    pub(in crate::ipv6::dhcp6) const PD_EXCLUDE: u16 = 67;
     /// Every client must request this option (RFC 8415 §21.24).
     pub(in crate::ipv6::dhcp6) const SOL_MAX_RT: u16 = 82;
 
@@ -110,12 +113,20 @@ pub(super) fn put_status(to: &mut Vec<u8>, status: u16) {
     put(to, code::STATUS, &status.to_be_bytes());
 }
 
-/// Appends an IA Prefix option. The lifetimes are in seconds.
-pub(super) fn put_prefix(to: &mut Vec<u8>, prefix: Ipv6Net, preferred: u32, valid: u32) {
-    let mut value = Vec::with_capacity(25);
-    value.extend_from_slice(&preferred.to_be_bytes());
-    value.extend_from_slice(&valid.to_be_bytes());
-    value.push(prefix.prefix_len());
-    value.extend_from_slice(&prefix.network().octets());
+/// Appends an IA Address option. The lifetimes are the preferred and the valid one, in seconds.
+pub(super) fn put_address(to: &mut Vec<u8>, address: Ipv6Addr, lifetimes: [u32; 2]) {
+    let lifetimes = lifetimes.map(u32::to_be_bytes);
+    put(to, code::IA_ADDRESS, &[&address.octets(), lifetimes.as_flattened()].concat());
+}
+
+/// Appends an IA Prefix option. `excluded` must lie inside the prefix, and be longer (RFC 6603 §4.2).
+pub(super) fn put_prefix(to: &mut Vec<u8>, prefix: Ipv6Net, lifetimes: [u32; 2], excluded: Option<Ipv6Net>) {
+    let lifetimes = lifetimes.map(u32::to_be_bytes);
+    let mut value = [lifetimes.as_flattened(), &[prefix.prefix_len()], &prefix.network().octets()].concat();
+    if let Some(excluded) = excluded {
+        let subnet = (excluded.network().to_bits() << prefix.prefix_len()).to_be_bytes();
+        let length = usize::from(excluded.prefix_len() - prefix.prefix_len()).div_ceil(8);
+        put(&mut value, code::PD_EXCLUDE, &[&[excluded.prefix_len()], &subnet[..length]].concat());
+    }
     put(to, code::IA_PREFIX, &value);
 }

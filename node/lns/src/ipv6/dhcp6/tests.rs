@@ -5,17 +5,20 @@ use super::*;
 const CLIENT: &[u8] = &[0, 3, 0, 1, 2, 3, 4, 5, 6, 7];
 const ORO: &[u8] = &[0, 6, 0, 4, 0, 23, 0, 24];
 
+const DELEGATED: [Ipv6Net; 1] =
+    [Ipv6Net::new_assert(Ipv6Addr::new(0x2001, 0xdb8, 0xff00, 0x100, 0, 0, 0, 0), 56)];
+const LINK: [Ipv6Net; 1] = [Ipv6Net::new_assert(Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 0), 64)];
+
 fn server(dns: &[Ipv6Addr]) -> Server<'_> {
-    Server {
-        duid: Duid::of_cluster("isp-1"),
-        delegated: Some(delegated()),
-        link: Some(net("2001:db8:1::/64")),
-        dns,
-    }
+    Server { duid: Duid::of_cluster("isp-1"), delegated: &DELEGATED, links: &LINK, dns, ..Server::default() }
+}
+
+fn build_reply(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, DiscardReason> {
+    super::build_reply(server, octets, &mut CpeRequests::default())
 }
 
 fn delegated() -> Ipv6Net {
-    net("2001:db8:ff00:100::/56")
+    DELEGATED[0]
 }
 
 fn net(text: &str) -> Ipv6Net {
@@ -40,7 +43,7 @@ fn ia(code: u16, id: u8, inner: &[u8]) -> Vec<u8> {
 
 fn ia_prefix(prefix: &str) -> Vec<u8> {
     let mut value = Vec::new();
-    options::put_prefix(&mut value, net(prefix), 1, 2);
+    options::put_prefix(&mut value, net(prefix), [1, 2], None);
     value
 }
 
@@ -56,7 +59,7 @@ fn request(kind: u8, options: &[&[u8]]) -> Vec<u8> {
     [&[kind, 0xa, 0xb, 0xc], &options.concat()[..]].concat()
 }
 
-/// An IA in a reply: its ID, its prefixes with preferred and valid lifetimes, and its status.
+/// An IA in a reply: its ID, its prefixes or addresses with preferred and valid lifetimes, and its status.
 type ReplyIdentityAssociation = (u8, Vec<(String, u32, u32)>, Option<u16>);
 
 /// A reply, parsed independently of the code under test.
@@ -91,9 +94,14 @@ impl ParsedReply {
                 let address: [u8; 16] = value[9..25].try_into().expect("sixteen");
                 (format!("{}/{}", Ipv6Addr::from(address), value[8]), word(0), word(4))
             });
+            let addresses = inner.iter().filter(|(code, _)| *code == code::IA_ADDRESS).map(|(_, value)| {
+                let word = |at: usize| u32::from_be_bytes(value[at..at + 4].try_into().expect("four"));
+                let address: [u8; 16] = value[..16].try_into().expect("sixteen");
+                (Ipv6Addr::from(address).to_string(), word(16), word(20))
+            });
             let status = inner.iter().find(|(code, _)| *code == code::STATUS);
             let status = status.map(|(_, value)| u16::from_be_bytes([value[0], value[1]]));
-            (value[3], prefixes.collect(), status)
+            (value[3], prefixes.chain(addresses).collect(), status)
         })
         .collect()
     }
@@ -190,21 +198,122 @@ fn prefix_of_an_earlier_session_is_revoked() {
     let expired = ("2001:db8:dead::/56".to_owned(), 0, 0);
     assert_eq!(parsed.associations(code::IA_PD), [(7, vec![expected_prefix(), expired.clone()], None)]);
     // The prefix is also revoked if the session has no prefix to replace it.
-    let none = Server { delegated: None, ..server(&[]) };
+    let none = Server { delegated: &[], ..server(&[]) };
     let parsed = ParsedReply::of(&none, &request(message::REBIND, &[&client_id(), &held]));
     assert_eq!(parsed.associations(code::IA_PD), [(7, vec![expired], Some(status::NO_BINDING))]);
 }
 
 #[test]
 fn session_without_a_prefix_replies_no_prefix_avail() {
-    let none = Server { delegated: None, ..server(&[]) };
+    let none = Server { delegated: &[], ..server(&[]) };
     let parsed =
         ParsedReply::of(&none, &request(message::SOLICIT, &[&client_id(), &ia(code::IA_PD, 7, &[])]));
     assert_eq!(parsed.associations(code::IA_PD), [(7, vec![], Some(status::NO_PREFIX))]);
 }
 
 #[test]
-fn ia_na_and_ia_ta_get_no_addrs_avail() {
+fn client_gets_all_addresses_and_prefixes_and_loses_those_of_an_earlier_session() {
+    let addresses = ["2001:db8:1::5", "2001:db8:9::6"].map(|text| text.parse().expect("an address"));
+    let prefixes = [delegated(), net("2001:db8:aa::/48")];
+    let server = Server { addresses: &addresses, delegated: &prefixes, ..server(&[]) };
+    let mut old = Vec::new();
+    options::put_address(&mut old, "2001:db8:dead::1".parse().expect("an address"), [1, 2]);
+    // Both kinds of IA often have the same IAID.
+    let both = [ia(code::IA_NA, 1, &old), ia(code::IA_PD, 1, &[]), ia(code::IA_NA, 2, &[])].concat();
+    let leased = |text: String| (text, PREFERRED_LIFETIME_S, VALID_LIFETIME_S);
+    for (kind, revoked) in
+        [(message::SOLICIT, None), (message::REBIND, Some(("2001:db8:dead::1".to_owned(), 0, 0)))]
+    {
+        let parsed = ParsedReply::of(&server, &request(kind, &[&client_id(), &both]));
+        let first = addresses.iter().map(|it| leased(it.to_string())).chain(revoked).collect();
+        assert_eq!(
+            parsed.associations(code::IA_NA),
+            [(1, first, None), (2, vec![], Some(status::NO_ADDRESSES))]
+        );
+        assert_eq!(
+            parsed.associations(code::IA_PD),
+            [(1, prefixes.map(|it| leased(it.to_string())).into(), None)]
+        );
+        assert_eq!(
+            parsed.get(code::IA_NA).expect("an IA")[4..12],
+            parsed.get(code::IA_PD).expect("an IA")[4..12]
+        );
+    }
+}
+
+/// The example of RFC 6603 §4.2.
+#[test]
+fn link_inside_the_delegated_prefix_is_excluded_on_request() {
+    let excluded = |link: &str, requested: u8| {
+        let (delegated, links) = ([net("2001:db8:dead:bee0::/59")], [net(link)]);
+        let server = Server { delegated: &delegated, links: &links, ..server(&[]) };
+        let oro = option(code::OPTION_REQUEST, &[0, requested]);
+        let solicit = request(message::SOLICIT, &[&client_id(), &oro, &ia(code::IA_PD, 7, &[])]);
+        ParsedReply::of(&server, &solicit).get(code::IA_PD).expect("an IA")[12 + 4 + 25..].to_vec()
+    };
+    assert_eq!(excluded("2001:db8:dead:beef::/64", 67), [0, 67, 0, 2, 64, 0x78]);
+    for (link, requested) in
+        [("2001:db8:dead:beef::/64", 23), ("2001:db8:1::/64", 67), ("2001:db8:dead:bee0::/59", 67)]
+    {
+        assert_eq!(excluded(link, requested), [0; 0], "{link}");
+    }
+}
+
+#[test]
+fn options_go_only_to_clients_that_request_them_and_always_fit() {
+    let options = [(64, 100), (95, 404)].map(|(code, length)| DhcpOption { code, value: vec![7; length] });
+    assert_eq!(4 + 100 + 4 + 404, crate::ipv6::cpe_options::CpeOptions::DHCP_BYTES_MAX);
+    let (addresses, dns) = ([Ipv6Addr::LOCALHOST; 4], [Ipv6Addr::LOCALHOST; 8]);
+    let (delegated, links) = ([net("2001::/16"); 4], [net("2001::/127")]);
+    let largest = Server {
+        addresses: &addresses,
+        delegated: &delegated,
+        links: &links,
+        options: &options,
+        ..server(&dns)
+    };
+    let received = |kind, codes: &[u8]| {
+        let (client, oro) = (option(code::CLIENT_ID, &[1; 130]), option(code::OPTION_REQUEST, codes));
+        let both = [ia(code::IA_NA, 1, &[]), ia(code::IA_PD, 1, &[])].concat();
+        let both = if kind == message::SOLICIT { &both[..] } else { &[] };
+        let parsed = ParsedReply::of(&largest, &request(kind, &[&client, &oro, both]));
+        [64, 95].map(|code| parsed.get(code).map(<[u8]>::len))
+    };
+    for kind in [message::SOLICIT, message::INFORMATION_REQUEST] {
+        assert_eq!(received(kind, &[0, 23, 0, 67, 0, 95, 0, 64]), [Some(100), Some(404)]);
+        assert_eq!(received(kind, &[0, 23, 0, 95]), [None, Some(404)]);
+        assert_eq!(received(kind, &[]), [None, None]);
+    }
+}
+
+#[test]
+fn requests_of_a_client_add_up() {
+    let options = [DhcpOption { code: 64, value: vec![0] }];
+    let (server, mut asked) = (Server { options: &options, ..server(&[]) }, CpeRequests::default());
+    let mut after = |kind, options: &[&[u8]]| {
+        super::build_reply(&server, &request(kind, options), &mut asked).expect("a reply");
+        (asked.dhcp, asked.address, asked.prefix, asked.unrequested_option)
+    };
+    let (client, own, ia_pd) = (client_id(), server_id(), ia(code::IA_PD, 1, &[]));
+    assert_eq!(
+        after(message::INFORMATION_REQUEST, &[ORO]),
+        (DhcpProgress::Stateless, false, false, Some(64))
+    );
+    assert_eq!(
+        after(message::SOLICIT, &[&client, &ia_pd]),
+        (DhcpProgress::Soliciting, false, true, Some(64))
+    );
+    let (ia_na, aftr) = (ia(code::IA_NA, 1, &[]), option(code::OPTION_REQUEST, &[0, 64]));
+    assert_eq!(
+        after(message::REQUEST, &[&client, &own, &ia_na, &aftr]),
+        (DhcpProgress::Bound, true, true, None)
+    );
+    assert_eq!(after(message::INFORMATION_REQUEST, &[ORO]), (DhcpProgress::Bound, true, true, None));
+    assert_eq!(after(message::RELEASE, &[&client, &own, &ia_pd]).0, DhcpProgress::Released);
+}
+
+#[test]
+fn session_without_an_address_replies_no_addrs_avail() {
     let requested = [ia(code::IA_NA, 1, &[]), ia(code::IA_TA, 2, &[])].concat();
     let parsed = ParsedReply::of(&server(&[]), &request(message::SOLICIT, &[&client_id(), &requested]));
     for (code, id) in [(code::IA_NA, 1), (code::IA_TA, 2)] {

@@ -68,7 +68,7 @@ const FIELDS: &[(&str, Rule, &str)] = &[
     ("sessions", Public, "kind state auth_method"),
     ("sessions", Personal, "user address link_prefix delegated_prefix calling_number called_number policy"),
     ("sessions", Personal, "acct_session_id filters filter_rules onward lac lac_address circuit_id remote_id"),
-    ("sessions", Personal, "dns_servers routes site"),
+    ("sessions", Personal, "dns_servers routes site further_link_prefixes further_delegated_prefixes ipv6_addresses"),
     ("sessions.unverified", Public, "kind"),
     ("sessions.pseudowire", Personal, "remote_end_id"),
     ("sessions.quota.limits", Public, "direction"),
@@ -96,7 +96,7 @@ pub(crate) const PROBLEMS: &[(Rule, Rule, &str)] = &[
     (Public, Public, "mass_redial rebalance_incomplete test_account_fails unverified_sessions"),
     (Public, PersonalText, "record_unanswered"),
     (Public, Public, "records_without_server records_undelivered"),
-    (Public, Foreign, "logins_unanswered logins_rejected"),
+    (Public, Foreign, "logins_unanswered logins_rejected ipv6_withheld"),
     (Profile, Foreign, "profile_outage pool_exhausted calls_refused switching_failing"),
     (Personal, Foreign, "site_down pseudowire_down lac_outage lac_cannot_connect calls_failing"),
 ];

@@ -3,11 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use holdfast_aaa::address_conflict::DisplacedSession;
-use holdfast_aaa::prefixes::SessionPrefixes;
 use holdfast_aaa::{AllocationError, AllocationRequest, FixedAddressClaim};
 use holdfast_cluster::records::Prefix;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::hold_down_transfer::ReusedPrefix;
+use holdfast_lns::session::AuthorizedLogin;
 use holdfast_lns::subscriber_profile::AddressAssignment;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
@@ -85,13 +85,8 @@ pub(super) fn horizon(shared: &ControlPlaneState) -> u64 {
 
 /// The subscriber's networks that the session table still reserves for their previous user (hold-down), if
 /// that user's name differs, even only in spelling.
-pub(super) fn reused_networks(
-    shared: &ControlPlaneState,
-    vrf: VrfId,
-    user: &str,
-    address: Option<Ipv4Addr>,
-    pair: SessionPrefixes,
-) -> Vec<ReusedPrefix> {
+pub(super) fn reused_networks(shared: &ControlPlaneState, login: &AuthorizedLogin) -> Vec<ReusedPrefix> {
+    let (vrf, user) = (login.profile.vrf_id(), &login.profile.user);
     let now = shared.now().monotonic;
     let from = |address| {
         let mut all = shared.subscribers.lock_pools();
@@ -99,9 +94,7 @@ pub(super) fn reused_networks(
         let from = pools.inherited_from(now, address, user)?;
         Some(ReusedPrefix { network: Prefix::host(address.into()), from: names::bytes(from) })
     };
-    let address = address.and_then(from);
-    let prefixes = ipv6_prefixes::reused_prefixes(shared, vrf, user, pair);
-    address.into_iter().chain(prefixes).collect()
+    login.address.and_then(from).into_iter().chain(ipv6_prefixes::reused_prefixes(shared, login)).collect()
 }
 
 /// Records that the table has rejected the address reserved for this session. The next attempt gets a different one.

@@ -2,10 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use holdfast_dataplane::filter::packet_fields::TransportFields;
-use holdfast_dataplane::filter::rule::{ACK, SYN};
-use holdfast_dataplane::filter::{Direction, Filter, PacketFields};
-use holdfast_dataplane::ip::TCP;
+use super::packet_fields::TransportFields;
+use super::rule::{ACK, SYN};
+use super::{Direction, Filter, PacketFields};
+use crate::ip::{TCP, UDP};
 
 /// Sample addresses that represent any Internet host. No packet is sent to them. Each family has two, far
 /// apart, so that a rule that happens to block one does not change the result.
@@ -28,6 +28,19 @@ pub fn denies_by_default(filter: &Filter, subscriber: IpAddr) -> bool {
     })
 }
 
+/// Whether the filter passes a DNS query to `server`, and its answer.
+pub fn permits_dns(filter: &Filter, subscriber: IpAddr, server: IpAddr) -> bool {
+    let flow = |from: (IpAddr, u16), to: (IpAddr, u16)| PacketFields {
+        source: from.0,
+        destination: to.0,
+        protocol: UDP,
+        transport: TransportFields::Udp { source: from.1, destination: to.1 },
+    };
+    let (client, server) = ((subscriber, PORTS[1]), (server, 53));
+    filter.passes(Direction::In, &flow(client, server))
+        && filter.passes(Direction::Out, &flow(server, client))
+}
+
 fn tcp_flow(from: (IpAddr, u16), to: (IpAddr, u16), flags: u8) -> PacketFields {
     PacketFields {
         source: from.0,
@@ -39,9 +52,8 @@ fn tcp_flow(from: (IpAddr, u16), to: (IpAddr, u16), flags: u8) -> PacketFields {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_dataplane::filter::DenyReply;
-
     use super::*;
+    use crate::filter::DenyReply;
     use crate::samples::filters::filter;
 
     #[test]
