@@ -43,10 +43,11 @@ pub(super) mod status {
 pub(super) struct Options<'a>(&'a [u8]);
 
 impl<'a> Options<'a> {
-    /// Returns `None` unless the options fill `octets` exactly.
+    /// Returns `None` unless the options fill `octets`, apart from zeros at the end. dhcpcd 9 sends those after it
+    /// has been told of an excluded prefix.
     pub(super) fn parse(octets: &'a [u8]) -> Option<Self> {
         let mut rest = octets;
-        while !rest.is_empty() {
+        while !matches!(rest, [] | [0] | [0, 0] | [0, 0, 0]) {
             rest = split(rest)?.2;
         }
         Some(Self(octets))

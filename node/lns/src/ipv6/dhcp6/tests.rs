@@ -378,9 +378,20 @@ fn message_with_wrong_identifiers_or_type_is_discarded() {
 }
 
 #[test]
+fn zeros_after_the_last_option_are_ignored() {
+    let good = request(message::SOLICIT, &[&client_id(), &ia(code::IA_PD, 1, &[])]);
+    let reply = build_reply(&server(&[]), &good).expect("a reply");
+    for zeros in 1..=17 {
+        let padded = [&good[..], &vec![0; zeros]].concat();
+        assert_eq!(build_reply(&server(&[]), &padded).as_ref(), Ok(&reply), "{zeros}");
+    }
+}
+
+#[test]
 fn malformed_message_is_discarded() {
     let good = request(message::SOLICIT, &[&client_id(), &ia(code::IA_PD, 1, &[])]);
-    for length in (0..good.len()).filter(|length| ![4, 18].contains(length)) {
+    // These cuts leave whole options, and at most a zero of padding.
+    for length in (0..good.len()).filter(|length| ![4, 5, 18, 19].contains(length)) {
         let cut = build_reply(&server(&[]), &good[..length]);
         assert_eq!(cut, Err(DiscardReason::Malformed), "{length}");
     }
