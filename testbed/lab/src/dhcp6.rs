@@ -42,7 +42,7 @@ pub fn leased_address(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
 
 fn address_with_length(guest: &Guest, interface: &str, length: u8) -> Result<Ipv6Addr> {
     let text = guest.check(&format!(
-        "for i in $(seq 300); do\n\
+        "end=$(($(date +%s) + 30)); while [ $(date +%s) -lt $end ]; do\n\
          found=$(ip -6 addr show dev {interface} scope global | grep -v tentative | sed -n 's/.*inet6 \\([^/]*\\).{length} .*/\\1/p')\n\
          [ \"$found\" ] && {{ echo $found; exit 0; }}; sleep 0.1; done\n\
          ip -6 addr >&2; ip -6 route >&2; cat /share/dhcp6c.log >&2; exit 1"

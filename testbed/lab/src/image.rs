@@ -35,7 +35,7 @@ const IPSEC_PACKAGES: &[&str] = &[
     "libnss3-tools",
 ];
 /// Additional packages of the image for IPv6 routers.
-const ROUTER_PACKAGES: &[&str] = &["dhcpcd-base", "iproute2", "libfaketime", "systemd"];
+const ROUTER_PACKAGES: &[&str] = &["dhcpcd-base", "iproute2", "libfaketime", "libsystemd-shared", "systemd"];
 const KERNEL_PACKAGE: &str = "user-mode-linux";
 /// Programs that the tests run. The root file system must contain all their libraries.
 const PROGRAMS: &[&str] =
