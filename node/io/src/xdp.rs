@@ -56,6 +56,7 @@ mod bypass_checks;
 mod configured_addresses;
 pub(crate) mod driver_features;
 pub(crate) mod ethtool;
+mod firewall_watch;
 mod host_network;
 mod link_resets;
 mod maintenance;
@@ -178,6 +179,8 @@ struct FastPathInner {
     is_suspended: AtomicBool,
     /// See [`FastPath::note_ipsec_policies`]. `None` if the operator has listed the interfaces, and accepts the bypass.
     bypasses_ipsec: Option<AtomicBool>,
+    /// See [`firewall_watch`].
+    bypasses_firewall: AtomicBool,
     forward_until_ms: Arc<AtomicU64>,
     linger: Duration,
     capture: Arc<PacketCapture>,
@@ -244,12 +247,14 @@ impl FastPath {
             awaits_deposit: succession.awaits_deposit.into(),
             is_suspended: false.into(),
             bypasses_ipsec: config.interfaces.is_empty().then(AtomicBool::default),
+            bypasses_firewall: false.into(),
             forward_until_ms,
             linger: succession.linger,
             capture,
         });
         let seen = Arc::downgrade(&shared);
         if config.interfaces.is_empty() {
+            firewall_watch::start(seen.clone(), config.tun.to_owned())?;
             let (tun, listen) = (config.tun.to_owned(), config.listen.to_vec());
             let (expected, simulates_resets) = (config.expected.clone(), config.simulates_resets);
             spawn("fast-path-cards", move || {
@@ -569,7 +574,7 @@ impl FastPathInner {
         // Read with the lock held, so that an older time never replaces a newer one.
         let Some(mut state) = self.state() else { return };
         let own = Duration::from_millis(self.forward_until_ms.load(Ordering::Relaxed));
-        let pauses = [&self.is_suspended, &self.is_deferred, &self.awaits_deposit];
+        let pauses = [&self.is_suspended, &self.is_deferred, &self.awaits_deposit, &self.bypasses_firewall];
         let mut pauses = pauses.into_iter().chain(&self.bypasses_ipsec);
         let pauses = pauses.any(|paused| paused.load(Ordering::Relaxed));
         let until = match state.is_broken || pauses {

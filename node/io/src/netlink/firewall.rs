@@ -57,6 +57,13 @@ impl fmt::Display for HostFirewall {
 }
 
 impl Netlink {
+    /// Opens a socket on which [`Self::wait_for_change`] waits for a change of nftables, at most for `timeout`.
+    pub(crate) fn watch_firewall(timeout: std::time::Duration) -> io::Result<Self> {
+        let netlink =
+            Self::open_protocol(libc::NETLINK_NETFILTER)?.subscribe(1 << (libc::NFNLGRP_NFTABLES - 1))?;
+        netlink.set_timeout(timeout).map(|()| netlink)
+    }
+
     /// Returns the first firewall chain or table that applies to forwarded packets. Ignores Holdfast's own
     /// tables for the interface `tun`. Requires a `NETLINK_NETFILTER` socket.
     ///

@@ -51,7 +51,7 @@ impl Netlink {
         Ok(netlink)
     }
 
-    /// Returns whether an interface, an address or a rule may have changed.
+    /// Returns whether something that the socket watches may have changed.
     pub(crate) fn wait_for_change(&self) -> bool {
         let is_idle = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
         let receive = |flags| !self.socket.recv(&mut [0], flags).is_err_and(is_idle);

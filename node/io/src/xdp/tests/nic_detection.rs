@@ -355,6 +355,20 @@ fn firewall_rules_disable_the_fast_path() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
+fn new_firewall_rule_ends_the_lease_without_a_poll() {
+    let (_far, fast) = build_and_start(&["lac", "isp"]);
+    add_session(&fast);
+    wait_for(&fast, "on", is_fully_active);
+    let _no_polls = fast.shared.monitor.wait().as_ref().expect("the program is loaded").lock();
+    let is_ended = || fast.shared.bypasses_firewall.load(std::sync::atomic::Ordering::Relaxed);
+    let rules = NotrackTable::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
+    wait_for(&fast, "the end of the lease", |_| is_ended());
+    drop(rules);
+    wait_for(&fast, "a new lease", |_| !is_ended());
+}
+
+#[test]
+#[ignore = "needs root: run by the test command"]
 fn shaping_in_a_child_qdisc_or_on_the_tun_disables_the_fast_path() {
     const TBF: &str = "tbf rate 1gbit burst 100000 latency 50ms";
     let (_far, fast) = build_and_start(&["lac", "isp"]);
