@@ -72,12 +72,23 @@ spec:
             value: "1"
           - name: net.ipv6.conf.all.forwarding
             value: "1"
+          # BIRD takes BFD's source port from this range (RFC 5881).
+          - name: net.ipv4.ip_local_port_range
+            value: "49152 65535"
         {{- end }}
       {{- if $isAnycast }}
       initContainers:
         - name: bird-config
           {{- include "holdfast.image" . | nindent 10 }}
-          args: [anycast, bird-config, --log=stderr, --output=/run/bird/bird.conf]
+          args:
+            - anycast
+            - bird-config
+            - --log=stderr
+            - --output=/run/bird/bird.conf
+            {{- if eq .Values.network "host" }}
+            # Calico's BIRD has port 179.
+            - --listen-port=1790
+            {{- end }}
           env: {{- include "holdfast.environment" . | nindent 12 }}
           securityContext: {{- include "holdfast.noPrivileges" . | nindent 12 }}
           volumeMounts:

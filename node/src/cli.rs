@@ -32,6 +32,7 @@ mod tunnels;
 mod verify;
 mod why;
 
+use std::num::NonZeroU16;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -391,6 +392,9 @@ enum AnycastCommand {
         /// Log destination for BIRD
         #[arg(long, value_name = "DESTINATION", value_enum, default_value_t)]
         log: setup::anycast::BirdLogTarget,
+        /// Let BIRD listen on this TCP port, if another BGP speaker on the host has port 179
+        #[arg(long, value_name = "PORT")]
+        listen_port: Option<NonZeroU16>,
         /// Write to this file instead of standard output
         #[arg(long, value_name = "FILE")]
         output: Option<PathBuf>,
@@ -484,8 +488,8 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::Check { config, elsewhere, rollback, json }) => {
             setup::check::check(&config, elsewhere, rollback, json)
         }
-        Some(Command::Anycast(AnycastCommand::BirdConfig { config, log, output })) => {
-            setup::anycast::bird_config(&config, log, output.as_deref())
+        Some(Command::Anycast(AnycastCommand::BirdConfig { config, log, listen_port, output })) => {
+            setup::anycast::bird_config(&config, log, listen_port, output.as_deref())
         }
         Some(Command::Ipsec(command)) => setup::swanctl_config::run(&command),
         Some(Command::Account(command)) => setup::account::run(command),

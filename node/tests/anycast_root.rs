@@ -396,7 +396,7 @@ const ROUTER_BIRD_CONFIG: &str = "log stderr all;\nrouter id 10.0.0.254;\nprotoc
 
 fn bird_configuration(dir: &Path) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_holdfast"))
-        .args(["anycast", "bird-config", "--config"])
+        .args(["anycast", "bird-config", "--listen-port=1790", "--config"])
         .arg(dir.join("node.toml"))
         .output()
         .expect("the built program");
@@ -417,6 +417,8 @@ fn router_has_the_nodes_routes_only_while_it_is_ready() {
         ["192.0.2.1/32", "100.64.0.0/16", "2001:db8::1/128"].into_iter().all(has_route)
     });
     assert!(!has_route("10.1.1.0/24"), "foreign routes are not announced");
+    let listening = text(&namespace.command("ss").arg("-Hltn").output().expect("ss runs"));
+    assert!(listening.contains(":1790 ") && !listening.contains(":179 "), "{listening}");
 
     // Add a route for one /24 of the pool, then a last-resort route (metric 200), as the daemon would.
     namespace.ip(&format!("route add 100.64.3.0/24 dev {TUN} table 1701 proto 171 metric 100"));

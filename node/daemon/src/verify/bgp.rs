@@ -89,6 +89,11 @@ fn remedy(AnycastConfig { local_as, neighbour_as, .. }: &AnycastConfig, error: &
         _ if error.ends_with("Bad peer AS") => {
             format!("the router is not in AS {neighbour_as}; correct [anycast] neighbour_as")
         }
+        _ if error.ends_with("No listening socket") => {
+            "BIRD cannot listen, because its TCP port is in use by another program, such as Calico's BIRD; generate its \
+             configuration with \"holdfast anycast bird-config --listen-port 1790\""
+                .to_owned()
+        }
         _ => format!(
             "{}; configure this node on the router as a neighbour in AS {local_as}, compare the BGP passwords, and allow \
              TCP port 179",

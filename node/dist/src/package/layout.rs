@@ -17,6 +17,7 @@ const FILES: &[(&str, &str, bool)] = &[
     ("holdfast-watch.service", "usr/lib/systemd/system/holdfast-watch.service", false),
     ("holdfast-keeper.service", "usr/lib/systemd/system/holdfast-keeper.service", false),
     ("sysctl.conf", "usr/lib/sysctl.d/50-holdfast.conf", false),
+    ("networkd.conf", "usr/lib/systemd/networkd.conf.d/50-holdfast.conf", false),
     ("bird-include", "usr/lib/holdfast/bird-include", true),
     ("needrestart", "etc/needrestart/restart.d/holdfast.service", true),
 ];

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::Write;
+use std::num::NonZeroU16;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -24,14 +25,23 @@ pub(crate) enum BirdLogTarget {
 }
 
 /// Prints BIRD's configuration for the node that runs with `file`, or writes it to `output`.
-pub(crate) fn bird_config(file: &Path, log: BirdLogTarget, output: Option<&Path>) -> Result<(), CliError> {
+pub(crate) fn bird_config(
+    file: &Path,
+    log: BirdLogTarget,
+    listen_port: Option<NonZeroU16>,
+    output: Option<&Path>,
+) -> Result<(), CliError> {
     let config = crate::cli::load_config(file)?;
     let log = match log {
         BirdLogTarget::Syslog => "syslog",
         BirdLogTarget::Stderr => "stderr",
     };
-    let text =
+    let mut text =
         bird_config::configuration(&config, log).map_err(|error| unsuitable_config_error(file, &error))?;
+    if let Some(port) = listen_port {
+        // The daemon does not know the port, so it must stay out of the checksum of the settings.
+        text = text.replace("\tlocal as ", &format!("\tlocal port {port} as "));
+    }
     let Some(to) = output else {
         return output::print(text);
     };

@@ -20,8 +20,8 @@ const ARCHIVE_BYTES_MAX: u64 = 80 << 20;
 const CONFIG_DIR: &str = "/etc/holdfast";
 const BIRD_MAIN: &str = "/etc/bird/bird.conf";
 const BIRD_GENERATED: &str = "/etc/bird/holdfast.conf";
-/// The file from which Debian creates [`BIRD_MAIN`].
-const BIRD_SHIPPED: &str = "/usr/share/bird2/bird.conf";
+/// The files from which Debian's packages create [`BIRD_MAIN`].
+const BIRD_SHIPPED: [&str; 2] = ["/usr/share/bird2/bird.conf", "/usr/share/bird3/bird.conf"];
 
 type Files = BTreeMap<String, String>;
 
@@ -43,7 +43,12 @@ pub(crate) fn run(archive: &Path) -> Result<(), CliError> {
         let path = Path::new(CONFIG_DIR).join(name);
         (!path.exists()).then(|| super::init::write_new(&path, text)).transpose()?;
     }
-    anycast::bird_config(Path::new(STANDARD_FILE), BirdLogTarget::Syslog, Some(Path::new(BIRD_GENERATED)))?;
+    anycast::bird_config(
+        Path::new(STANDARD_FILE),
+        BirdLogTarget::Syslog,
+        None,
+        Some(Path::new(BIRD_GENERATED)),
+    )?;
     // BIRD reads its files as its own user, and a BGP password may be added later.
     execute(&["chown", "root:bird", BIRD_GENERATED])?;
     execute(&["chmod", "0640", BIRD_GENERATED])?;
@@ -88,7 +93,7 @@ fn check_host(config: &Config, files: &Files) -> Result<(), String> {
         return Err("run this command as root".to_owned());
     }
     if !Path::new("/usr/lib/holdfast").is_dir() || !Path::new(BIRD_MAIN).exists() {
-        return Err("install the packages holdfast and bird2 first".to_owned());
+        return Err("install the packages holdfast and bird2 (or bird3) first".to_owned());
     }
     let differs = |(name, text): &(&String, &String)| {
         fs::read(Path::new(CONFIG_DIR).join(name)).is_ok_and(|old| old != text.as_bytes())
@@ -112,7 +117,10 @@ fn new_bird_main() -> Result<Option<String>, String> {
     let include = format!("include \"{BIRD_GENERATED}\";");
     match fs::read_to_string(BIRD_MAIN).map_err(|error| format!("cannot read {BIRD_MAIN}: {error}"))? {
         text if text.lines().any(|line| line.trim_start().starts_with(&include)) => Ok(None),
-        text if fs::read_to_string(BIRD_SHIPPED).is_ok_and(|shipped| shipped == text) => {
+        text if BIRD_SHIPPED
+            .iter()
+            .any(|file| fs::read_to_string(file).is_ok_and(|shipped| shipped == text)) =>
+        {
             Ok(Some(include + "\n"))
         }
         _ => Err(format!(

@@ -38,7 +38,8 @@ pub(super) fn settings(config: &Config, secrets: &Files) -> Files {
         Vec::from_iter(members.iter().map(|(_, address)| SocketAddr::new(*address, http::PORT).to_string()));
     let job = format!(
         "scrape_configs:\n  - job_name: holdfast\n    static_configs:\n      - targets: {targets:?}\n\
-         # Copy alerts.yml from /usr/share/doc/holdfast of a member.\nrule_files: [/etc/prometheus/holdfast-alerts*.yml]\n"
+         # Copy /usr/share/doc/holdfast/examples/alerts.yml of a member to /etc/prometheus/holdfast-alerts.yml.\n\
+         rule_files: [/etc/prometheus/holdfast-alerts*.yml]\n"
     );
     files.insert("prometheus.yml".into(), job.into());
     files
