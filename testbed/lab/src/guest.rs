@@ -36,7 +36,7 @@ pub struct RunningCommand {
 #[derive(Debug)]
 pub struct Guest {
     pub address: Ipv4Addr,
-    share: PathBuf,
+    pub(crate) share: PathBuf,
     machine: ProcessGroup,
     serial: UnixStream,
     journal: Arc<SerialConsoleLog>,
