@@ -93,10 +93,9 @@ fn decide_mppe(of_lac: Mode, profile: &mut SubscriberProfile) -> Result<(), Refu
 /// No default pool replaces an unknown one, which may be that of a walled garden.
 fn check_pools(space: AddressSpace<'_>, profile: &mut SubscriberProfile) -> Result<(), AllocationError> {
     let unknown = profile.prefixes.extract_if(.., |(kind, source)| match source {
-        PrefixAssignment::Pool(Some(name)) => space.pool(name).is_none_or(|pool| match kind {
-            PrefixKind::Link => pool.ipv6.link.is_empty(),
-            PrefixKind::Delegated => pool.ipv6.delegated.is_empty(),
-        }),
+        PrefixAssignment::Pool(Some(name)) => {
+            space.pool(name).is_none_or(|pool| pool.ipv6.of(*kind).is_empty())
+        }
         PrefixAssignment::Pool(None) | PrefixAssignment::Fixed(_) => false,
     });
     for (kind, pool) in Vec::from_iter(unknown) {

@@ -45,12 +45,8 @@ pub(crate) fn apply_defaults<'c>(
         let of_lac = lac.and_then(|lac| kind(&lac.pools).clone());
         of_lac.or_else(|| kind(&login.pools).clone()).filter(|_| space.vrf.is_none())
     };
-    // A missing prefix means "use the default" in a RADIUS reply, but `ipv6 = false` for a [[user]].
-    let by_radius = !profile.grant.identity.server_group.is_empty();
-    let choice = |named, has| PrefixPoolSelector { space, named, has, by_radius };
-    choice(named(|pools| &pools.link), |pool| !pool.ipv6.link.is_empty()).apply(PrefixKind::Link, profile);
-    choice(named(|pools| &pools.delegated), |pool| !pool.ipv6.delegated.is_empty())
-        .apply(PrefixKind::Delegated, profile);
+    apply_prefix_pool(space, PrefixKind::Link, named(|pools| &pools.link), profile);
+    apply_prefix_pool(space, PrefixKind::Delegated, named(|pools| &pools.delegated), profile);
     if !login.ipv6 {
         (profile.prefixes, profile.withheld, profile.interface_id) = Default::default();
         profile.grant.ipv6 = None;
@@ -81,35 +77,29 @@ pub(crate) fn apply_defaults<'c>(
     Ok(())
 }
 
-/// Chooses the pool for one kind of IPv6 prefix.
-struct PrefixPoolSelector<'c> {
-    space: AddressSpace<'c>,
-    /// The default pool that `[[lac]]` or `[login]` names.
+/// Chooses the pool for one kind of IPv6 prefix. `named` is the default pool that `[[lac]]` or `[login]` names.
+fn apply_prefix_pool(
+    space: AddressSpace<'_>,
+    kind: PrefixKind,
     named: Option<String>,
-    /// Whether a pool has prefixes of this kind.
-    has: fn(&PoolConfig) -> bool,
-    by_radius: bool,
-}
-
-impl PrefixPoolSelector<'_> {
-    fn apply(self, kind: PrefixKind, profile: &mut SubscriberProfile) {
-        let Self { space, named, has, by_radius } = self;
-        let first = || space.pools().find(|pool| pool.default && has(pool)).map(|pool| pool.name.clone());
-        let pool = match profile.prefixes_of(kind).next() {
-            // A VRF has no keys that name its default pools.
-            None if by_radius && space.vrf.is_some() => first(),
-            None if by_radius => named,
-            Some(PrefixAssignment::Pool(None)) => named.or_else(first),
-            // A [[user]] has one `pool` setting for both families, and that pool may be IPv4 only. Use the
-            // default prefix pool then, if there is one.
-            Some(PrefixAssignment::Pool(Some(own))) if !by_radius && !space.pool(own).is_some_and(has) => {
-                named
-            }
-            _ => return,
-        };
-        profile.prefixes.retain(|(own, _)| *own != kind);
-        profile.prefixes.extend(pool.map(|name| (kind, PrefixAssignment::Pool(Some(name)))));
-    }
+    profile: &mut SubscriberProfile,
+) {
+    // A missing prefix means "use the default" in a RADIUS reply, but `ipv6 = false` for a [[user]].
+    let by_radius = !profile.grant.identity.server_group.is_empty();
+    let has = |pool: &PoolConfig| !pool.ipv6.of(kind).is_empty();
+    let first = || space.pools().find(|pool| pool.default && has(pool)).map(|pool| pool.name.clone());
+    let pool = match profile.prefixes_of(kind).next() {
+        // A VRF has no keys that name its default pools.
+        None if by_radius && space.vrf.is_some() => first(),
+        None if by_radius => named,
+        Some(PrefixAssignment::Pool(None)) => named.or_else(first),
+        // A [[user]] has one `pool` setting for both families, and that pool may be IPv4 only. Use the
+        // default prefix pool then, if there is one.
+        Some(PrefixAssignment::Pool(Some(own))) if !by_radius && !space.pool(own).is_some_and(has) => named,
+        _ => return,
+    };
+    profile.prefixes.retain(|(own, _)| *own != kind);
+    profile.prefixes.extend(pool.map(|name| (kind, PrefixAssignment::Pool(Some(name)))));
 }
 
 #[cfg(test)]

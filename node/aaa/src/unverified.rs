@@ -42,9 +42,9 @@ pub fn profile(config: &Config, lac: &LacConfig, mark: Unverified) -> Option<Sub
     let needs_timeout = !mark.is_outage() && policy.session_timeout.is_zero();
     Some(SubscriberProfile {
         ipv4: source(pool.prefixes.is_empty()).map(AddressAssignment::Pool),
-        prefixes: [(PrefixKind::Link, &pool.ipv6.link), (PrefixKind::Delegated, &pool.ipv6.delegated)]
+        prefixes: [PrefixKind::Link, PrefixKind::Delegated]
             .into_iter()
-            .filter_map(|(kind, nets)| Some((kind, PrefixAssignment::Pool(source(nets.is_empty())?))))
+            .filter_map(|kind| Some((kind, PrefixAssignment::Pool(source(pool.ipv6.of(kind).is_empty())?))))
             .collect(),
         grant: Grant {
             session_timeout_s: needs_timeout.then_some(REJECTED_TIMEOUT_S),

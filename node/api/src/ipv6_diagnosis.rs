@@ -31,6 +31,13 @@ pub struct Ipv6Diagnosis {
     pub withheld: Vec<WithheldValue>,
 }
 
+impl Ipv6Diagnosis {
+    /// Whether `asked_for` has this key.
+    pub(crate) fn has_asked(&self, key: &str) -> bool {
+        self.asked_for.iter().any(|asked| asked == key)
+    }
+}
+
 /// An IPv6 value of a login that the session does not have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]

@@ -73,6 +73,11 @@ impl Ipv6Offer {
         own.or_else(|| self.options.as_ref()?.aftr_name.clone())
     }
 
+    /// The NAT64 prefix for the session's Router Advertisements.
+    pub fn nat64_prefix(&self) -> Option<cpe_options::Nat64Prefix> {
+        self.options.as_ref()?.nat64_prefix
+    }
+
     /// The DHCPv6 options that the session gets on request, except the DNS servers.
     pub fn dhcp_options(&self, grant: &Grant) -> Vec<DhcpOption> {
         self.options.as_deref().unwrap_or(&CpeOptions::default()).dhcp_options(self.aftr_name(grant).as_ref())
@@ -155,7 +160,7 @@ impl Ipv6Services {
         let links = of_kind(&row.grant, PrefixKind::Link);
         let advertisement = Advertisement {
             prefixes: links.filter(|link| link.prefix_len() == LINK_LENGTH).collect(),
-            nat64_prefix: self.offer.options.as_ref().and_then(|options| options.nat64_prefix),
+            nat64_prefix: self.offer.nat64_prefix(),
             mtu: link_mtu(row, self.carried),
             managed,
             other: managed || !dns.is_empty() || !self.offer.dhcp_options(&row.grant).is_empty(),

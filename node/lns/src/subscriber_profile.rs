@@ -89,6 +89,12 @@ impl SubscriberProfile {
         !self.prefixes.is_empty() || self.has_ipv6_routes()
     }
 
+    /// The first prefix, pool or route, as [`Self::withheld`] would name it. For the profile of a single attribute.
+    pub fn first_network(&self) -> Option<String> {
+        let prefix = self.prefixes.first().map(|(_, source)| source.to_string());
+        prefix.or_else(|| Some(self.routes.first()?.net.to_string()))
+    }
+
     /// Records an IPv6 value that the session does not get.
     pub fn withhold(&mut self, cause: WithheldCause, value: impl ToString, detail: impl Into<String>) {
         self.withheld.push(Withheld { cause: cause.into(), value: value.to_string(), detail: detail.into() });

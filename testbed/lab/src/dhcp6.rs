@@ -1,10 +1,8 @@
 //! Runs real DHCPv6 clients in a guest (virtual machine), and reads the guest's IPv6 addresses.
 
 use std::net::Ipv6Addr;
-use std::process::Command;
 use std::time::Duration;
 
-use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
 use super::guest::Guest;
@@ -23,7 +21,7 @@ mkdir -p /run/systemd/network /run/systemd/netif; chown 998:998 /run/systemd/net
 printf '[Match]\nName=ppp0\n[Network]\nDHCP=ipv6\nIPv6AcceptRA=yes\nKeepConfiguration=yes\n' >wan.network
 printf '[Match]\nName=eth0\n[Network]\nDHCPPrefixDelegation=yes\nIPv6AcceptRA=no\nKeepConfiguration=yes\n' >lan.network
 echo +0 >/run/clock; chmod -R a+rX /run/clock /run/systemd /etc/machine-id
-LD_PRELOAD="/share/timerfd.so $(echo /usr/lib/*/faketime/libfaketime.so.1)" \
+LD_PRELOAD="/usr/lib/timerfd.so $(echo /usr/lib/*/faketime/libfaketime.so.1)" \
 FAKETIME_TIMESTAMP_FILE=/run/clock FAKETIME_NO_CACHE=1 \
 SYSTEMD_LOG_LEVEL=debug SYSTEMD_LOG_TARGET=console /lib/systemd/systemd-networkd >>/share/dhcp6c.log 2>&1 &"#;
 
@@ -57,10 +55,6 @@ fn address_with_length(guest: &Guest, interface: &str, length: u8) -> Result<Ipv
 /// Starts systemd-networkd, which does the same as [`start_dhcp6c`], and logs to the same file. It needs
 /// [`crate::image::Image::prepare_for_routers`].
 pub fn start_networkd(guest: &Guest) -> Result<()> {
-    guest.write("timerfd.c", include_str!("../../realclient/timerfd.c"))?;
-    run(Command::new("cc")
-        .args(["-shared", "-fPIC", "-o", "timerfd.so", "timerfd.c"])
-        .current_dir(&guest.share))?;
     guest.check(START_NETWORKD).map(drop)
 }
 

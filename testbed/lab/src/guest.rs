@@ -36,7 +36,7 @@ pub struct RunningCommand {
 #[derive(Debug)]
 pub struct Guest {
     pub address: Ipv4Addr,
-    pub(crate) share: PathBuf,
+    share: PathBuf,
     machine: ProcessGroup,
     serial: UnixStream,
     journal: Arc<SerialConsoleLog>,

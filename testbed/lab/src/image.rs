@@ -53,6 +53,7 @@ const GUEST_SCRIPTS: &[(&str, &str)] = &[
 /// Script that runs in every guest and executes the host's commands.
 pub(crate) const COMMAND_SERVER_SCRIPT: &str = include_str!("../../realclient/serve");
 const XSTATE_SOURCE: &str = include_str!("../../realclient/xstate.c");
+const TIMERFD_SOURCE: &str = include_str!("../../realclient/timerfd.c");
 
 /// Boot settings of a guest.
 #[derive(Debug, Clone)]
@@ -142,7 +143,7 @@ impl Image {
 
 fn recipe_hash() -> String {
     let own = GUEST_SCRIPTS.iter().map(|(_, text)| *text);
-    hash_of([include_str!("image.rs"), XSTATE_SOURCE].into_iter().chain(own))
+    hash_of([include_str!("image.rs"), XSTATE_SOURCE, TIMERFD_SOURCE].into_iter().chain(own))
 }
 
 /// Hashes all inputs of an image, for use in the image's name.
@@ -175,7 +176,8 @@ fn build(more_packages: &[&str], dir: &Path) -> Result<()> {
     }
     check_libraries(&root)?;
     add_kernel(dir, &root)?;
-    compile_xstate(dir)
+    compile_library(TIMERFD_SOURCE, &root.join("usr/lib/timerfd.so"))?;
+    compile_library(XSTATE_SOURCE, &dir.join("xstate.so"))
 }
 
 /// Creates a symlink to busybox for each applet that no unpacked program provides.
@@ -218,10 +220,10 @@ fn add_kernel(dir: &Path, root: &Path) -> Result<()> {
     Ok(())
 }
 
-fn compile_xstate(dir: &Path) -> Result<()> {
-    let source = dir.join("xstate.c");
-    fs::write(&source, XSTATE_SOURCE).map_err(|error| Error::io(&source, error))?;
+fn compile_library(text: &str, library: &Path) -> Result<()> {
+    let source = library.with_extension("c");
+    fs::write(&source, text).map_err(|error| Error::io(&source, error))?;
     let mut compiler = Command::new("cc");
-    compiler.args(["-O2", "-Wall", "-shared", "-fPIC", "-o"]).arg(dir.join("xstate.so")).arg(&source);
+    compiler.args(["-O2", "-Wall", "-shared", "-fPIC", "-o"]).arg(library).arg(&source);
     run(&mut compiler).map(drop)
 }

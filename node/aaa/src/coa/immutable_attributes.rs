@@ -238,12 +238,9 @@ impl CurrentSession<'_> {
     /// Whether the login had this value too, and the session is without it. A billing system that repeats the plan must
     /// still be able to change the rate.
     fn is_withheld(&self, item: &ClassifiedAttribute<'_>, wanted: Option<&SubscriberProfile>) -> bool {
-        let networks = wanted.into_iter().flat_map(|wanted| {
-            let routes = wanted.routes.iter().map(|route| route.net.to_string());
-            wanted.prefixes.iter().map(|(_, source)| source.to_string()).chain(routes)
-        });
-        let value = networks.chain([item.name.to_string()]).next();
-        self.row.grant.withheld().iter().any(|withheld| Some(&withheld.value) == value.as_ref())
+        let value =
+            wanted.and_then(SubscriberProfile::first_network).unwrap_or_else(|| item.name.to_string());
+        self.row.grant.withheld().iter().any(|withheld| withheld.value == value)
     }
 }
 

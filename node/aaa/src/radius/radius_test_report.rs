@@ -221,11 +221,8 @@ fn removed_later(
             let own = AddressAttributeReader::profile_from_attribute(&finding.item, kind)?;
             let is_kept = own.prefixes.iter().all(|it| profile.prefixes.contains(it))
                 && own.routes.iter().all(|it| profile.routes.contains(it));
-            let networks = own.prefixes.iter().map(|(_, source)| source.to_string());
-            let value = networks.chain(own.routes.iter().map(|route| route.net.to_string())).next()?;
-            Some(
-                profile.withheld.iter().rfind(|withheld| !is_kept && withheld.value == value)?.detail.clone(),
-            )
+            let value = own.first_network().filter(|_| !is_kept)?;
+            Some(profile.withheld.iter().rfind(|withheld| withheld.value == value)?.detail.clone())
         }
     }
 }
@@ -248,7 +245,6 @@ fn granted(profile: SubscriberProfile, request: &AccessRequestInfo<'_>) -> Grant
     };
     let options =
         request.context.policies.cpe_options(&profile.grant).filter(|_| profile.has_ipv6()).cloned();
-    let nat64_prefix = options.as_ref().and_then(|options| options.nat64_prefix);
     let offer = Ipv6Offer { options, ..Ipv6Offer::default() };
     let until_expiry = profile
         .grant
@@ -263,7 +259,7 @@ fn granted(profile: SubscriberProfile, request: &AccessRequestInfo<'_>) -> Grant
         routes: profile.routes.iter().map(|route| route.net.to_string()).collect(),
         withheld: profile.withheld.iter().map(|it| format!("{}: {}", it.value, it.detail)).collect(),
         aftr_name: offer.aftr_name(&profile.grant).map(|name| name.to_string()).unwrap_or_default(),
-        nat64_prefix: nat64_prefix.map(|prefix| prefix.to_string()).unwrap_or_default(),
+        nat64_prefix: offer.nat64_prefix().map(|prefix| prefix.to_string()).unwrap_or_default(),
         dhcpv6_options: offer.dhcp_options(&profile.grant).iter().map(|option| option.code).collect(),
         policy: profile.grant.service.policy,
         vrf: profile.grant.vrf.map(|vrf| vrf.name).unwrap_or_default(),

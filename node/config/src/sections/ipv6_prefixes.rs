@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 
-use holdfast_lns::rows::ipv6::LINK_LENGTH;
+use holdfast_lns::rows::ipv6::{LINK_LENGTH, PrefixKind};
 use ipnet::{IpNet, Ipv6Net};
 
 use crate::keys::{KeyValueType, converted, default_from_keys, list, number, section, value};
@@ -26,6 +26,16 @@ section! {
             .listed_after("link_prefixes").public(),
         /// The length of each delegated prefix.
         delegated_length: u8 = number(48..=64).default(56).listed_after("delegated_prefixes").public(),
+    }
+}
+
+impl PrefixPoolConfig {
+    /// The pool's prefixes for one purpose.
+    pub fn of(&self, kind: PrefixKind) -> &[Ipv6Net] {
+        match kind {
+            PrefixKind::Link => &self.link,
+            PrefixKind::Delegated => &self.delegated,
+        }
     }
 }
 

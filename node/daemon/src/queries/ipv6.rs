@@ -28,11 +28,10 @@ pub(super) fn diagnosis(
         diagnosis.unrequested_option = owner.unrequested_option.and_then(|code| code.try_into().ok());
     }
     if diagnosis.is_open && row.site.is_none() {
-        let nat64_prefix = offer.options.as_ref().and_then(|options| options.nat64_prefix);
         diagnosis.awaits_finalization =
             !offer.leases_addresses && rows::ipv6::addresses(row).next().is_some();
         diagnosis.aftr_name = offer.aftr_name(&row.grant).map(|name| name.to_string()).unwrap_or_default();
-        diagnosis.nat64_prefix = nat64_prefix.map(|prefix| prefix.to_string()).unwrap_or_default();
+        diagnosis.nat64_prefix = offer.nat64_prefix().map(|prefix| prefix.to_string()).unwrap_or_default();
         diagnosis.dhcpv6_options = offer.dhcp_options(&row.grant).iter().map(|option| option.code).collect();
     }
     diagnosis

@@ -125,10 +125,9 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
     let is_pending =
         |ids: &SessionIds| directory.session(ids.0, ids.1).is_some_and(|facts| is_connecting(&facts.row));
     let has_actor = |ids: &SessionIds| {
-        let is_terminated = |row: &_| matches!(SessionKind::of(row), SessionKind::Terminated);
-        is_ours(&ids.0)
-            && (is_pending(ids)
-                || directory.session(ids.0, ids.1).is_some_and(|facts| is_terminated(&facts.row)))
+        let is_asked =
+            |row: &_| is_connecting(row) || matches!(SessionKind::of(row), SessionKind::Terminated);
+        is_ours(&ids.0) && directory.session(ids.0, ids.1).is_some_and(|facts| is_asked(&facts.row))
     };
     let mut progress = progress(shared, sessions.iter().copied().filter(has_actor).collect()).await;
     let both_legs = sessions.iter().flat_map(|ids| [Some(*ids), directory.other_leg(*ids)]);

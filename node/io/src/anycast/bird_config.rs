@@ -9,6 +9,7 @@ mod vrfs;
 
 use std::fmt::{self, Write};
 use std::net::IpAddr;
+use std::num::NonZeroU16;
 
 use holdfast_config::values::community::{Community, METRICS_PER_TAG};
 use holdfast_config::{AnycastConfig, Config, Secret};
@@ -77,24 +78,29 @@ impl fmt::Display for Family {
     }
 }
 
-/// Generates the complete BIRD configuration. `log` is the log destination in BIRD's syntax.
+/// Generates the complete BIRD configuration. `log` is the log destination in BIRD's syntax, and `port` replaces 179 as
+/// the port on which BIRD listens. The daemon knows neither, so they are not part of the [`version`].
 ///
 /// # Errors
 /// The node's configuration lacks a required setting.
-pub fn configuration(config: &Config, log: &str) -> Result<String, BirdConfigError> {
+pub fn configuration(
+    config: &Config,
+    log: &str,
+    port: Option<NonZeroU16>,
+) -> Result<String, BirdConfigError> {
     let description =
         format!("\tlearn;\n\tdescription \"{VERSION_PREFIX}{}\";\n", version(config).unwrap_or_default());
-    Ok(without_version(config, log)?.replacen("\tlearn;\n", &description, 1))
+    Ok(without_version(config, log, port)?.replacen("\tlearn;\n", &description, 1))
 }
 
 /// A checksum of the generated configuration, which BIRD shows as a description. Passwords are therefore left out.
 pub fn version(config: &Config) -> Option<String> {
-    let text = without_version(config, "").ok()?;
+    let text = without_version(config, "", None).ok()?;
     let lines = text.lines().filter(|line| !line.starts_with('#') && !line.starts_with("\tpassword"));
     Some(format!("{:08x}", lines.fold(0, |sum, line| crc32c::crc32c_append(sum, line.as_bytes()))))
 }
 
-fn without_version(config: &Config, log: &str) -> Result<String, BirdConfigError> {
+fn without_version(config: &Config, log: &str, port: Option<NonZeroU16>) -> Result<String, BirdConfigError> {
     let anycast = config.anycast.as_ref().ok_or(BirdConfigError::NoAnycast)?;
     for address in &anycast.addresses {
         let family = Family::of(*address);
@@ -108,7 +114,7 @@ fn without_version(config: &Config, log: &str) -> Result<String, BirdConfigError
         .collect();
     let mut text = String::new();
     // Writing to a String cannot fail.
-    let _ = write(&mut text, config, anycast, &families, log);
+    let _ = write(&mut text, config, anycast, &families, log, port);
     Ok(text)
 }
 
@@ -132,6 +138,7 @@ fn write(
     anycast: &AnycastConfig,
     families: &[Family],
     log: &str,
+    port: Option<NonZeroU16>,
 ) -> fmt::Result {
     writeln!(
         to,
@@ -153,7 +160,7 @@ fn write(
         write_tables(to, config, anycast, *family)?;
     }
     write_filter(to, config, anycast, families)?;
-    write_template(to, anycast, bfd)?;
+    write_template(to, anycast, bfd, port)?;
     let options = vrf.to_owned() + &password_option(anycast.password.as_ref());
     for (number, neighbour) in (1..).zip(&anycast.neighbours) {
         write_router(
@@ -271,10 +278,16 @@ fn write_communities(to: &mut String, anycast: &AnycastConfig) -> fmt::Result {
     Ok(())
 }
 
-fn write_template(to: &mut String, anycast: &AnycastConfig, bfd: bool) -> fmt::Result {
+fn write_template(
+    to: &mut String,
+    anycast: &AnycastConfig,
+    bfd: bool,
+    port: Option<NonZeroU16>,
+) -> fmt::Result {
+    let port = port.map(|port| format!("port {port} ")).unwrap_or_default();
     writeln!(
         to,
-        "template bgp holdfast_router {{\n\tlocal as {};\n\thold time 9;\n\tkeepalive time 3;\n\
+        "template bgp holdfast_router {{\n\tlocal {port}as {};\n\thold time 9;\n\tkeepalive time 3;\n\
          \tconnect delay time 1;\n\tconnect retry time 1;\n\terror wait time 1, 2;\n\
          \tgraceful restart off;\n\tlong lived graceful restart off;",
         anycast.local_as
@@ -310,10 +323,10 @@ mod tests {
 
     #[test]
     fn generation_fails_without_anycast_or_matching_neighbours() {
-        assert_eq!(configuration(&config(""), "syslog"), Err(BirdConfigError::NoAnycast));
+        assert_eq!(configuration(&config(""), "syslog", None), Err(BirdConfigError::NoAnycast));
         let no_v6_router =
             config("[anycast]\naddresses = [\"192.0.2.1\", \"2001:db8::1\"]\nneighbours = [\"10.1.1.1\"]\n");
-        let error = configuration(&no_v6_router, "syslog").expect_err("no IPv6 router");
+        let error = configuration(&no_v6_router, "syslog", None).expect_err("no IPv6 router");
         assert_eq!(
             error.to_string(),
             "anycast.neighbours has no IPv6 router to announce 2001:db8::1 to; add the router's IPv6 address, or \
@@ -326,7 +339,7 @@ mod tests {
         let text = configuration(&config(
             "[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"10.1.1.1\", \"10.2.1.1\"]\nlocal_as = 64600\n\
              bfd_interval = \"100ms\"\n",
-        ), "syslog")
+        ), "syslog", None)
         .expect("complete");
         for line in [
             "interval 100000 us;",
@@ -343,7 +356,7 @@ mod tests {
         assert!(!text.contains("ipv6"));
         let without = configuration(&config(
             "[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"10.1.1.1\"]\nbfd_interval = \"0s\"\n",
-        ), "syslog")
+        ), "syslog", None)
         .expect("complete");
         assert!(!without.contains("bfd"));
     }

@@ -12,10 +12,8 @@ use crate::netlink::ipsec::Policy;
 /// # Errors
 /// A netlink query failed.
 pub(super) fn find(tun: &str) -> io::Result<Option<String>> {
-    let filtering =
-        query_if_supported(libc::NETLINK_NETFILTER, |netlink| netlink.find_firewall(tun))?.flatten();
-    if let Some(filtering) = filtering {
-        return Ok(Some(filtering.to_string()));
+    if let Some(firewall) = firewall(tun)? {
+        return Ok(Some(firewall));
     }
     // The slow path sends to LACs as the daemon's user, but the XDP program looks up routes as root.
     if Netlink::open()?.routes_by_user(nix::unistd::geteuid().as_raw())? {
@@ -26,6 +24,12 @@ pub(super) fn find(tun: &str) -> io::Result<Option<String>> {
     let policies = query_if_supported(libc::NETLINK_XFRM, Netlink::ipsec_policies)?.unwrap_or_default();
     let is_bypassed = policies.iter().any(Policy::applies_to_plain_traffic);
     Ok(is_bypassed.then(|| "the host has IPsec policies without a mark or an interface ID".to_owned()))
+}
+
+/// Describes the first firewall or NAT rule for forwarded packets.
+pub(super) fn firewall(tun: &str) -> io::Result<Option<String>> {
+    let found = query_if_supported(libc::NETLINK_NETFILTER, |netlink| netlink.find_firewall(tun))?;
+    Ok(found.flatten().map(|firewall| firewall.to_string()))
 }
 
 /// Runs a query on a netlink protocol. Returns `None` if the kernel lacks that protocol.

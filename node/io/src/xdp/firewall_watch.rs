@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::program::FastPathError;
-use super::{FastPathInner, spawn};
+use super::{FastPathInner, bypass_checks, spawn};
 use crate::netlink::Netlink;
 use crate::tasks::Task;
 
@@ -31,8 +31,7 @@ fn watch(seen: &Weak<FastPathInner>, notifications: &Netlink, tun: &str) {
             continue;
         }
         // A change that interrupts the listing sends another notification.
-        let found = Netlink::open_protocol(libc::NETLINK_NETFILTER).and_then(|mut it| it.find_firewall(tun));
-        let Ok(has_rules) = found.map(|firewall| firewall.is_some()) else { continue };
+        let Ok(has_rules) = bypass_checks::firewall(tun).map(|firewall| firewall.is_some()) else { continue };
         if shared.bypasses_firewall.swap(has_rules, Relaxed) != has_rules {
             shared.renew();
             shared.wake();

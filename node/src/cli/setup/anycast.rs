@@ -36,12 +36,8 @@ pub(crate) fn bird_config(
         BirdLogTarget::Syslog => "syslog",
         BirdLogTarget::Stderr => "stderr",
     };
-    let mut text =
-        bird_config::configuration(&config, log).map_err(|error| unsuitable_config_error(file, &error))?;
-    if let Some(port) = listen_port {
-        // The daemon does not know the port, so it must stay out of the checksum of the settings.
-        text = text.replace("\tlocal as ", &format!("\tlocal port {port} as "));
-    }
+    let text = bird_config::configuration(&config, log, listen_port)
+        .map_err(|error| unsuitable_config_error(file, &error))?;
     let Some(to) = output else {
         return output::print(text);
     };

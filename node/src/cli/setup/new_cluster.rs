@@ -156,7 +156,7 @@ fn write(
             return Err(CliError::Usage(format!("two members have the name {twice}")));
         }
         let own = config_of(&text, &member.id.to_string())?;
-        holdfast_io::anycast::bird_config::configuration(&own, "")
+        holdfast_io::anycast::bird_config::configuration(&own, "", None)
             .map_err(|error| CliError::Usage(error.to_string()))?;
     }
     config.warnings().iter().for_each(|warning| output::print_stderr(format_args!("holdfast: {warning}")));

@@ -175,7 +175,7 @@ fn subscriber_address(item: &ClassifiedAttribute<'_>) -> Result<Ipv4Addr, Attrib
 }
 
 /// Checks that `address` is a valid host address.
-fn host<A: Copy + Into<IpAddr>>(a: &Attribute<'_>, address: A) -> Result<A, AttributeValueError> {
+pub(super) fn host<A: Copy + Into<IpAddr>>(a: &Attribute<'_>, address: A) -> Result<A, AttributeValueError> {
     let ip = address.into();
     let is_reserved = matches!(ip, IpAddr::V4(v4) if !(1..240).contains(&v4.octets()[0]));
     match is_reserved || ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() {

@@ -7,7 +7,7 @@ use holdfast_lns::rows::ipv6::{LINK_LENGTH, PrefixKind, is_address};
 use holdfast_lns::subscriber_profile::{PrefixAssignment, SubscriberProfile};
 use ipnet::Ipv6Net;
 
-use super::addresses_dns_and_mtu::{FIXED_INSTEAD, OTHER_POOL};
+use super::addresses_dns_and_mtu::{FIXED_INSTEAD, OTHER_POOL, host};
 use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::classification::ClassifiedAttribute;
 use crate::radius::{Attribute, AttributeValueError};
@@ -38,11 +38,7 @@ pub(crate) fn source(
         _ => return Ok(PrefixAssignment::Pool(Some(item.value.text()?.to_owned()))),
     };
     let first = net.network();
-    match first.is_unspecified()
-        || first.is_loopback()
-        || first.is_multicast()
-        || first.is_unicast_link_local()
-    {
+    match host(&item.value, first).is_err() || first.is_unicast_link_local() {
         true => Err(item.value.wrong("must be a unicast address or prefix that is not link-local")),
         false => Ok(PrefixAssignment::Fixed(net.trunc())),
     }

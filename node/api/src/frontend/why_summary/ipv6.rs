@@ -15,9 +15,9 @@ pub(super) fn findings(session: &SessionInfo, ipv6: &Ipv6Diagnosis) -> Vec<Diagn
     if !ipv6.is_open || session.kind() != ReportedSessionKind::Terminated {
         return findings;
     }
-    let asked = |what: &str| ipv6.asked_for.iter().any(|key| key == what);
     let is_settled = session.connected_seconds >= Some(SETTLING_S);
-    let has_not_asked = |what| is_settled && !asked(what) && !matches!(ipv6.dhcpv6.as_str(), "unknown" | "");
+    let has_not_asked =
+        |what| is_settled && !ipv6.has_asked(what) && !matches!(ipv6.dhcpv6.as_str(), "unknown" | "");
     let has_slaac = links(session).any(|link| link.ends_with("/64"));
     let fault = |text: &str, side, remedy| DiagnosisFinding::fault(text.to_owned(), side, remedy);
     if ipv6.awaits_finalization && !has_slaac {
@@ -52,13 +52,10 @@ pub(super) fn findings(session: &SessionInfo, ipv6: &Ipv6Diagnosis) -> Vec<Diagn
 }
 
 fn withheld(value: &WithheldValue) -> DiagnosisFinding {
-    let is_providers = matches!(value.cause.as_str(), "unknown_pool" | "pool_exhausted");
-    let side = if value.cause == "mtu" {
-        ROUTER
-    } else if is_providers {
-        PROVIDER
-    } else {
-        ACCOUNT
+    let side = match value.cause.as_str() {
+        "mtu" => ROUTER,
+        "unknown_pool" | "pool_exhausted" => PROVIDER,
+        _ => ACCOUNT,
     };
     let text = value.text();
     DiagnosisFinding::fault(format!("{}{}.", text[..1].to_uppercase(), &text[1..]), side, value.remedy())
@@ -66,17 +63,16 @@ fn withheld(value: &WithheldValue) -> DiagnosisFinding {
 
 /// What is worth knowing, but no sign of a fault.
 pub(super) fn notes(session: &SessionInfo, ipv6: &Ipv6Diagnosis) -> Vec<String> {
-    let asked = |what: &str| ipv6.asked_for.iter().any(|key| key == what);
     let note = match () {
         () if session.kind() != ReportedSessionKind::Terminated => return Vec::new(),
         () if ipv6.is_open => {
             return [offer(session, ipv6)].into_iter().chain(requests(session, ipv6)).collect();
         }
-        () if ipv6.is_assigned && asked("ipv6") => {
+        () if ipv6.is_assigned && ipv6.has_asked("ipv6") => {
             "The CPE has asked for IPv6, but IPV6CP is not open; \"holdfast trace\" shows the negotiation."
         }
         () if ipv6.is_assigned => "The session could have IPv6, but the CPE has not opened IPV6CP.",
-        () if asked("ipv6") && ipv6.withheld.is_empty() => {
+        () if ipv6.has_asked("ipv6") && ipv6.withheld.is_empty() => {
             "The CPE has asked for IPv6, but the session got no IPv6 address, prefix or route; \"holdfast radius test\" \
              shows what the reply gives."
         }
@@ -123,7 +119,7 @@ fn requests(session: &SessionInfo, ipv6: &Ipv6Diagnosis) -> Option<String> {
         ("address", "an address", !session.ipv6_addresses.is_empty(), no_address),
         ("prefix", "a prefix", session.delegated_prefix.is_some(), "the session has none"),
     ];
-    let wanted = wanted.into_iter().filter(|(key, ..)| ipv6.asked_for.iter().any(|asked| asked == key));
+    let wanted = wanted.into_iter().filter(|(key, ..)| ipv6.has_asked(key));
     let is_offered = wanted.clone().any(|(_, _, has, _)| has);
     let wanted =
         wanted.map(|(_, name, has, why)| if has { name.to_owned() } else { format!("{name} ({why})") });

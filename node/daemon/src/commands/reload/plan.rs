@@ -107,7 +107,8 @@ fn routing_effects(old: &Config, new: &Config) -> Vec<String> {
     let lacs = list(&after - &before)
         .map(|nets| format!("routers: they must announce a route to the LACs in {nets}"));
     // The version leaves out the passwords.
-    let bird = (bird_config::configuration(old, "").ok() != bird_config::configuration(new, "").ok())
-        .then(|| format!("BIRD: its configuration changes; {}", super::pending::UPDATE_BIRD));
+    let bird = (bird_config::configuration(old, "", None).ok()
+        != bird_config::configuration(new, "", None).ok())
+    .then(|| format!("BIRD: its configuration changes; {}", super::pending::UPDATE_BIRD));
     [added, removed, lacs, bird].into_iter().flatten().collect()
 }
