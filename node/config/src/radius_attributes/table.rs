@@ -171,11 +171,11 @@ pub static TABLE: &[AttributeGroup] = rows! {
     Action::Network(N::Dns { is_primary: true }), "first IPv4 DNS server":
         vsa(MICROSOFT, 28, "MS-Primary-DNS-Server"), vsa(ERX, 4, "ERX-Primary-Dns"), vsa(NOKIA, 9, "Alc-Primary-Dns"),
         vsa(HUAWEI, 135, "Huawei-Primary-DNS"), vsa(ASCEND, 135, "Ascend-Client-Primary-DNS"),
-        unassigned(135, "X-Ascend-Client-Primary-DNS");
+        unassigned(135, "X-Ascend-Client-Primary-DNS"), pair("ip:primary-dns");
     Action::Network(N::Dns { is_primary: false }), "second IPv4 DNS server":
         vsa(MICROSOFT, 29, "MS-Secondary-DNS-Server"), vsa(ERX, 5, "ERX-Secondary-Dns"), vsa(NOKIA, 10, "Alc-Secondary-Dns"),
         vsa(HUAWEI, 136, "Huawei-Secondary-DNS"), vsa(ASCEND, 136, "Ascend-Client-Secondary-DNS"),
-        unassigned(136, "X-Ascend-Client-Secondary-DNS");
+        unassigned(136, "X-Ascend-Client-Secondary-DNS"), pair("ip:secondary-dns");
     Action::Network(N::LineGroup), "line group, whose lines may share addresses": pair("holdfast:line-group");
     Action::Vrf, "name of the session's VRF":
         pair("ip:vrf-id"), pair("ip:vrf"), command!("ip vrf"), command!("vrf"),

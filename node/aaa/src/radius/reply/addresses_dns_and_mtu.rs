@@ -98,7 +98,10 @@ impl AddressAttributeReader {
             | Kind::DelegatedPool
             | Kind::StatefulPool => self.ipv6.add(index, kind, ipv6::source(item, kind)?),
             Kind::AftrName => return ipv6::set_aftr_name(profile, a),
-            Kind::Dns { is_primary } => add_dns(&mut profile.dns, host(a, a.ipv4()?)?, is_primary),
+            Kind::Dns { is_primary } => {
+                let server = item.binary_or_text(Attribute::ipv4, "must be an IPv4 address")?;
+                add_dns(&mut profile.dns, host(a, server)?, is_primary);
+            }
             Kind::Dns6 { is_primary } => add_dns(&mut profile.dns6, host(a, a.ipv6()?)?, is_primary),
             Kind::DnsList => return dns_list(&mut profile.dns, a),
             Kind::Dns6List => return dns_list(&mut profile.dns6, a),

@@ -283,6 +283,14 @@ fn common_framed_route_formats_are_parsed() {
 }
 
 #[test]
+fn cisco_pairs_give_the_first_and_the_second_dns_server() {
+    let profile = accept(|b| {
+        _ = b.vendor(9, 1, b"ip:secondary-dns=10.0.0.54").vendor(9, 1, b"ip:primary-dns=10.0.0.53")
+    });
+    assert_eq!(profile.expect("accepted").dns, [Ipv4Addr::new(10, 0, 0, 53), Ipv4Addr::new(10, 0, 0, 54)]);
+}
+
+#[test]
 fn harmless_invalid_attributes_are_ignored_and_reported() {
     let wrong = |write: &dyn Fn(&mut Builder) -> &mut Builder| {
         let named = invalid_attributes(|b| {
