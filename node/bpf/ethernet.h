@@ -55,16 +55,17 @@ __noinline int write_to_trunk(struct xdp_md *ctx, __u32 slot, __u32 encap, __u32
 		count_policed(entry, UPSTREAM);
 		return XDP_DROP;
 	}
+	why = ROOM;
+	if (!resize_headers(ctx, encap, added))
+		goto slow;
 	count(entry, octets);
 	if (entry->filters) {
 		head.control = (added ? 0 : head.control & ~bpf_htons(VLAN_ID)) | bpf_htons(entry->filters);
 		head.kind = bpf_htons(ETH_P_8021Q);
 	}
-	if (!resize_headers(ctx, encap, added))
-		return XDP_ABORTED;
 	frame = (void *)(long)ctx->data;
 	if ((void *)(frame + 1) > (void *)(long)ctx->data_end)
-		return XDP_ABORTED;
+		return abort_frame();
 	*frame = head;
 	/* The switch may remove the tag, and the frame must still be long enough then. */
 	pad(ctx, ETH_ZLEN + (entry->filters ? VLAN_HEADER : 0));
@@ -203,7 +204,7 @@ static __always_inline int from_trunk(struct xdp_md *ctx, struct cpu_cache *cach
 		goto slow;
 	count(entry, octets);
 	if (!encapsulate_frame(ctx, &hop, entry, &head.macs, encap, octets, cache))
-		return XDP_ABORTED;
+		return abort_frame();
 	return send(hop.egress.port, DOWN);
 slow:
 	count_outcome(why);

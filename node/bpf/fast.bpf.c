@@ -125,7 +125,7 @@ static __always_inline enum outcome switch_frame(struct xdp_md *ctx, const struc
 	count_ppp(entry, DOWNSTREAM, octets);
 	ip = write_ethernet(ctx, hop, 0);
 	if (!ip || ip + front > (void *)(long)ctx->data_end)
-		return ROOM;
+		return ABORTED;
 	write_udp(write_ipv4(ip, entry, front + octets, datagram->tos & DSCP, cache), entry, front + octets - sizeof(struct iphdr));
 	return FAST;
 }
@@ -153,6 +153,8 @@ static __always_inline int forward_upstream(struct xdp_md *ctx, const struct fra
 		return carries_ethernet ? to_trunk(ctx, datagram.entry, frame->ethernet + encap, datagram.octets - encap) : XDP_PASS;
 	if (datagram.entry->traits & SWITCHED) {
 		why = switch_frame(ctx, frame, &datagram, &hop, cache);
+		if (why == ABORTED)
+			return abort_frame();
 		if (why != FAST)
 			goto slow;
 		pad(ctx, ETH_ZLEN);
@@ -190,16 +192,36 @@ static __always_inline int forward_upstream(struct xdp_md *ctx, const struct fra
 		goto slow;
 	if (treatment != FORWARD)
 		return XDP_DROP;
+	why = ROOM;
+	if (!resize_headers(ctx, frame->ethernet + encap, hop.ethernet))
+		goto slow;
 	/* From here on, the packet can no longer go to the slow path. */
 	count_ppp(info.entry, UPSTREAM, info.octets);
-	rewrite_inner(packet, frame->end, &info);
-	if (!resize_headers(ctx, frame->ethernet + encap, hop.ethernet) || !write_ethernet(ctx, &hop, info.v6))
-		return XDP_ABORTED;
+	packet = write_ethernet(ctx, &hop, info.v6);
+	if (!packet || packet + sizeof(struct iphdr) > (void *)(long)ctx->data_end)
+		return abort_frame();
+	rewrite_inner(packet, (void *)(long)ctx->data_end, &info);
 	pad(ctx, ETH_ZLEN);
 	return send(hop.egress.port, FAST);
 slow:
 	count_outcome(why);
 	return XDP_PASS;
+}
+
+/* Whether the kernel would drop the packet at `offset` because of a blackhole, unreachable or prohibit route. Not
+ * static, so that verifiers check it once. */
+__noinline int has_drop_route(struct xdp_md *ctx, __u32 offset)
+{
+	struct bpf_fib_lookup fib = { .ifindex = ctx->ingress_ifindex };
+	struct vrf_prefix key = {};
+	int result;
+
+	if (!read_address(ctx, offset, TO, &key))
+		return 0;
+	fib.family = key.v6 ? AF_INET6 : AF_INET;
+	__builtin_memcpy(fib.ipv6_dst, key.address, sizeof(key.address));
+	result = bpf_fib_lookup(ctx, &fib, sizeof(fib), 0);
+	return result >= BPF_FIB_LKUP_RET_BLACKHOLE && result <= BPF_FIB_LKUP_RET_PROHIBIT;
 }
 
 /* Finds the session of a packet from the core, and validates the packet. */
@@ -281,6 +303,10 @@ static __always_inline int forward_downstream(struct xdp_md *ctx, const struct f
 
 	if (why != FAST)
 		goto slow;
+	/* `slot_in_vrf` has asked the kernel already. */
+	why = ROUTE;
+	if (cache->drop_routes >> info.v6 & 1 && !vrf && has_drop_route(ctx, frame->ethernet))
+		goto slow;
 	why = SIZE;
 	if (info.octets > info.entry->mtu)
 		goto slow;
@@ -322,12 +348,12 @@ static __always_inline int forward_downstream(struct xdp_md *ctx, const struct f
 		goto slow;
 	/* Remove the Ethernet padding, which is not part of the datagram. */
 	if (padding > 0 && bpf_xdp_adjust_tail(ctx, -padding))
-		return XDP_ABORTED;
+		return abort_frame();
 	count_ppp(info.entry, DOWNSTREAM, info.octets);
 	finish_packet(ctx, hop.ethernet + front, &info, unfinished);
 	ip = write_ethernet(ctx, &hop, info.entry->traits & OUTER6);
 	if (!ip || !encapsulate(ip, (void *)(long)ctx->data_end, &info, encap, cache))
-		return XDP_ABORTED;
+		return abort_frame();
 	return send(hop.egress.port, DOWN);
 slow:
 	count_outcome(why);
@@ -362,6 +388,21 @@ static __always_inline int is_l2tp(const struct frame *frame, const void *ip, co
 	return find_by_ids((const void *)udp) || find_static(ip, frame->end, frame->kind == bpf_htons(ETH_P_IPV6), 0, (const void *)udp);
 }
 
+/* Whether the kernel accepts the tag of a frame. VLAN 0 only carries a priority. */
+__noinline int is_in_own_vlan(struct xdp_md *ctx)
+{
+	const struct tagged *frame = (void *)(long)ctx->data;
+	__u64 key;
+
+	if ((void *)(frame + 1) > (void *)(long)ctx->data_end)
+		return 0;
+	key = bpf_ntohs(frame->control) & VLAN_ID;
+	if (!key)
+		return 1;
+	key |= (__u64)ctx->ingress_ifindex << 32;
+	return bpf_map_lookup_elem(&own_vlans, &key) != 0;
+}
+
 /* "frags" declares support for multi-buffer frames. Drivers require it if the MTU exceeds a memory page. */
 SEC("xdp.frags")
 int fast(struct xdp_md *ctx)
@@ -387,6 +428,8 @@ int fast(struct xdp_md *ctx)
 		vrf = vrf_of_frame(ctx);
 		if (!vrf)
 			goto other;
+	} else if (frame.ethernet != ETH_HLEN && !is_in_own_vlan(ctx)) {
+		goto other;
 	}
 	ip = frame.data + frame.ethernet;
 	if (frame.kind == bpf_htons(ETH_P_IP)) {
@@ -419,7 +462,9 @@ int fast(struct xdp_md *ctx)
 	}
 	return forward_downstream(ctx, &frame, ip, vrf, cache);
 other:
-	count_outcome(NOT_OURS);
+	/* With jumbo frames, mlx5 leaves the first buffer empty. */
+	length = ctx->data_end - ctx->data;
+	count_outcome(length < ETH_ZLEN && bpf_xdp_get_buff_len(ctx) > length ? SPLIT : NOT_OURS);
 	return XDP_PASS;
 }
 

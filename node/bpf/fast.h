@@ -119,13 +119,15 @@ struct static_key {
 };
 
 /* The outcome of a packet. `FAST` means forwarded upstream, and a check returns it to mean "passed". The other
- * values up to `RING_FULL`, and `NO_QUEUE`, are reasons for taking the slow path. */
+ * values up to `RING_FULL`, `NO_QUEUE` and `SPLIT`, are reasons for taking the slow path. */
 enum outcome {
 	FAST, NOT_OURS, FORM, NO_SESSION, PEER, PPP, INNER, SOURCE, PROTECTED, LIFE, SETUP, SIZE, ROUTE, PORT, ROOM, LEASE,
 	RATE, FILTER, MARKS, RING_FULL,
 	RATE_UP,	/* dropped */
 	RATE_DOWN,	/* dropped */
 	NO_QUEUE,
+	SPLIT,		/* the headers are not in the frame's first buffer */
+	ABORTED,	/* dropped */
 	DOWN,		/* forwarded to a subscriber */
 	ONWARD_TO,	/* switched to another tunnel */
 	LAST_KNOWN,	/* not an outcome: a route lookup used `last_known` */

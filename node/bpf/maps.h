@@ -20,6 +20,7 @@
 #define PORTS_MAX 64
 #define EXITS_MAX 4096
 #define NEIGHBOURS_MAX 8192
+#define VLANS_MAX 65536
 #define CIRCUITS_MAX 16384
 
 /* The local L2TP port. The daemon sets these constants before it loads the program. */
@@ -268,6 +269,23 @@ struct {
 	__type(value, __u64);
 } own SEC(".maps");
 
+/* The VLANs that the host has in the default VRF, as `ingress interface << 32 | VLAN ID`. */
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, VLANS_MAX);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, __u64);
+	__type(value, __u32);
+} own_vlans SEC(".maps");
+
+/* Bit 0 is set if the host has a route that may drop IPv4 packets for a subscriber, and bit 1 for IPv6. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, __u32);
+} drop_routes SEC(".maps");
+
 /* The number of ARP replies from each IPv4 address that the daemon is probing at the moment. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
@@ -320,6 +338,7 @@ struct cpu_cache {
 	__u32 nic;		/* the last ingress interface that was found in `own`, or 0, */
 	__u64 mac;		/* and its address */
 	__u32 draw;		/* decides which packets are sampled (division.h); it outlasts the tick */
+	__u32 drop_routes;	/* a copy of that map */
 	struct cached_route hops[1 << ROUTE_CACHE_BITS];
 };
 
@@ -358,6 +377,9 @@ static __always_inline struct cpu_cache *current_cache(void)
 	struct cpu_cache *cache = bpf_map_lookup_elem(&recents, &zero);
 
 	if (cache && cache->tick != tick) {
+		const __u32 *drops = bpf_map_lookup_elem(&drop_routes, &zero);
+
+		cache->drop_routes = drops ? *drops : 0;
 		cache->tick = tick;
 		cache->now = bpf_ktime_get_boot_ns();
 		cache->id = bpf_get_prandom_u32();

@@ -20,6 +20,13 @@ static __always_inline int send(__u32 port, enum outcome outcome)
 	return action;
 }
 
+/* Drops a frame that has been changed, and can no longer go to the slow path. */
+static __always_inline int abort_frame(void)
+{
+	count_outcome(ABORTED);
+	return XDP_ABORTED;
+}
+
 static __always_inline __u64 counted(__u32 outcome)
 {
 	__u64 *count = bpf_map_lookup_elem(&outcomes, &outcome);

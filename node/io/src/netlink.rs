@@ -12,6 +12,7 @@ mod links;
 mod message;
 mod neighbours;
 mod nftables;
+mod notifications;
 mod notrack;
 mod port_guard;
 mod port_unreachable;
@@ -42,6 +43,7 @@ pub use links::{Link, Vlan};
 pub(crate) use message::{NetlinkRequest, attribute, attributes};
 pub(crate) use neighbours::Neighbour;
 pub(crate) use nftables::NESTED;
+pub(crate) use notifications::Change;
 pub use notrack::NotrackTable;
 pub use port_guard::guard_ports;
 pub use port_unreachable::suppress_port_unreachable;
@@ -53,6 +55,9 @@ pub(crate) use vrf_icmp_filter::VrfIcmpFilter;
 /// The `rtm_protocol` value of Holdfast's routes, by which BIRD recognizes them. Neither the kernel nor
 /// iproute2 assigns this value.
 pub(crate) const ROUTE_PROTOCOL: u8 = 171;
+/// The upper bits of each sequence number, by which notifications of this program's own changes are recognized.
+const OWN_SEQUENCES: u32 = (ROUTE_PROTOCOL as u32) << 24;
+const SEQUENCE_COUNT: u32 = (1 << 24) - 1;
 /// Room for an acknowledgement in bytes. One that reports an error repeats the request.
 const ACK_LEN_MAX: usize = 4096;
 /// The kernel replies within the system call that sends the request, so a reply that takes this long will
@@ -169,7 +174,7 @@ impl Netlink {
     }
 
     fn send(&mut self, request: &NetlinkRequest) -> io::Result<()> {
-        self.sequence = self.sequence.wrapping_add(1);
+        self.sequence = OWN_SEQUENCES | ((self.sequence + 1) & SEQUENCE_COUNT);
         self.socket.send(&request.finish(self.sequence), 0).map(drop)
     }
 

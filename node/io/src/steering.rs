@@ -9,9 +9,10 @@
 use libc::{BPF_NET_OFF, sock_filter};
 
 /// Instruction codes (linux/filter.h), as `class | size | mode` or `class | operation | source`.
-mod code {
-    pub(super) const LOAD_WORD: u16 = 0x20; // LD | W | ABS
-    pub(super) const LOAD_HALF: u16 = 0x28; // LD | H | ABS
+pub(crate) mod code {
+    pub(crate) const LOAD_WORD: u16 = 0x20; // LD | W | ABS
+    pub(crate) const LOAD_HALF: u16 = 0x28; // LD | H | ABS
+    pub(crate) const LOAD_BYTE: u16 = 0x30; // LD | B | ABS
     pub(super) const LOAD_WORD_AT_X: u16 = 0x40; // LD | W | IND
     pub(super) const LOAD_X_CONSTANT: u16 = 0x01; // LDX | W | IMM
     pub(super) const LOAD_HALF_AT_X: u16 = 0x48; // LD | H | IND
@@ -20,15 +21,15 @@ mod code {
     pub(super) const STORE: u16 = 0x02; // ST
     pub(super) const ADD: u16 = 0x04; // ALU | ADD | K
     pub(super) const ADD_X: u16 = 0x0c; // ALU | ADD | X
-    pub(super) const AND: u16 = 0x54; // ALU | AND | K
+    pub(crate) const AND: u16 = 0x54; // ALU | AND | K
     pub(super) const SHIFT_RIGHT: u16 = 0x74; // ALU | RSH | K
     pub(super) const MODULO: u16 = 0x94; // ALU | MOD | K
     pub(super) const JUMP: u16 = 0x05; // JMP | JA
-    pub(super) const JUMP_EQUAL: u16 = 0x15; // JMP | JEQ | K
+    pub(crate) const JUMP_EQUAL: u16 = 0x15; // JMP | JEQ | K
     pub(super) const JUMP_ANY_BIT: u16 = 0x45; // JMP | JSET | K
     pub(super) const TO_X: u16 = 0x07; // MISC | TAX
     pub(super) const RETURN: u16 = 0x16; // RET | A
-    pub(super) const RETURN_CONSTANT: u16 = 0x06; // RET | K
+    pub(crate) const RETURN_CONSTANT: u16 = 0x06; // RET | K
 }
 
 /// The L bit of the header: a Length field precedes the tunnel ID.
@@ -36,11 +37,11 @@ const LENGTH: u32 = 0x4000;
 /// The bit that tells version 3 from version 2.
 const ODD_VERSION: u32 = 0x0001;
 
-const fn instruction(code: u16, k: u32) -> sock_filter {
+pub(crate) const fn instruction(code: u16, k: u32) -> sock_filter {
     sock_filter { code, jt: 0, jf: 0, k }
 }
 
-const fn jump(code: u16, k: u32, jt: u8, jf: u8) -> sock_filter {
+pub(crate) const fn jump(code: u16, k: u32, jt: u8, jf: u8) -> sock_filter {
     sock_filter { code, jt, jf, k }
 }
 

@@ -68,6 +68,7 @@ mod nic_monitor;
 mod nic_selection;
 mod program;
 mod rings;
+mod route_watch;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -518,6 +519,7 @@ impl FastPathInner {
         self.backlog.release(|update| self.update(update));
         let seen = Arc::downgrade(self);
         let started = loaded.and_then(|follower| {
+            route_watch::start(self, seen.clone())?;
             spawn("fast-path", move || maintenance::run(&seen))?;
             self.monitor.get_or_init(|| Some(Mutex::new(follower)));
             Ok(())
@@ -596,7 +598,7 @@ impl FastPathInner {
                 self.needs_hooks_held.store(follower.resets_on_detach(), Ordering::Relaxed);
                 *self.hooks.lock() = follower.bpf_links();
                 self.publish(status);
-                let packets = self.state()?.kernel.packets_without_queue();
+                let packets = self.state()?.kernel.outcome_counts().of("no_queue");
                 self.queue_warnings.lock().update(follower.queue_advice(), packets, clock::since_boot());
             }
         }

@@ -10,7 +10,7 @@ use holdfast_keeper::{ForwardingAfterExit, KeeperDescriptorSync};
 
 /// The outcomes that are not reasons for using the slow path: the packet was forwarded, was not addressed to
 /// us, or was dropped.
-const NON_SLOW_PATH_OUTCOMES: [&str; 4] = ["fast", "not_ours", "rate_up", "rate_down"];
+const NON_SLOW_PATH_OUTCOMES: [&str; 5] = ["fast", "not_ours", "rate_up", "rate_down", "aborted"];
 /// The number of reasons that fit in the line of `holdfast status`.
 const REASONS_SHOWN: usize = 3;
 
@@ -37,6 +37,9 @@ pub(crate) fn build_status(
     let mut share = format!("{percent}% of packets, {sessions} {noun}{}", reasons(&counted));
     if let Some(frames @ 1..) = fast.failed_redirects() {
         share += &format!("; dropped on transmit: {frames}");
+    }
+    if let frames @ 1.. = counted.of("aborted") {
+        share += &format!("; aborted: {frames}");
     }
     let text = match (on, &status.why) {
         (false, _) => status.to_string(),
@@ -102,6 +105,7 @@ fn describe_outcome(outcome: &str) -> &str {
         "rate" => "rate limit",
         "ring_full" => "rate limit, ring full",
         "no_queue" => "no transmit queue",
+        "split" => "headers in fragments",
         "marks" => "ECN mark",
         other => other,
     }

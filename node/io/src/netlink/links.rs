@@ -93,6 +93,15 @@ impl Netlink {
         Ok(links)
     }
 
+    /// Returns one interface, without the qdiscs of the operator, or `None` if it does not exist.
+    pub(crate) fn link(&mut self, index: u32) -> io::Result<Option<Link>> {
+        let question = link_message(index, vec![LinkAttribute::ExtMask(LinkExtMask::SkipStats)]);
+        match self.request_dump(&NetlinkRequest::of(GetLink(question), 0), parse_link) {
+            Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(None),
+            found => Ok(found?.pop()),
+        }
+    }
+
     /// Adds the operator's qdiscs to `links`. A link message names only the root qdisc, which on a multiqueue
     /// NIC is usually `mq`.
     fn add_qdiscs(&mut self, links: &mut [Link]) -> io::Result<()> {
@@ -121,7 +130,7 @@ fn parse_qdisc(message: &[u8]) -> Option<(u32, String)> {
     (handle != 0).then(|| (index, parse_c_string(kind)))
 }
 
-fn parse_link(message: &[u8]) -> Option<Link> {
+pub(super) fn parse_link(message: &[u8]) -> Option<Link> {
     let header = LinkHeader::parse(message).ok()?;
     let attributes = &message[LINK_HEADER..];
     let info = attribute(attributes, libc::IFLA_LINKINFO).unwrap_or_default();

@@ -19,6 +19,9 @@ use super::{Netlink, NetlinkRequest, ROUTE_PROTOCOL, Route};
 /// Size of `struct rtmsg` in bytes.
 pub(super) const ROUTE_HEADER: usize = 12;
 
+/// The types of routes that drop packets.
+pub(super) const DROP_ROUTE_TYPES: [u8; 3] = [libc::RTN_BLACKHOLE, libc::RTN_UNREACHABLE, libc::RTN_PROHIBIT];
+
 /// A route as the kernel reports it.
 pub(super) struct RouteEntry {
     pub header: RouteHeader,
@@ -32,7 +35,7 @@ impl Netlink {
     /// Returns Holdfast's routes through any interface, in all tables.
     pub(crate) fn all_our_routes(&mut self) -> io::Result<Vec<Route>> {
         let mut routes = Vec::new();
-        self.dump_routes(0, ROUTE_PROTOCOL, |entry| {
+        self.dump_routes(0, ROUTE_PROTOCOL, 0, |entry| {
             routes.extend(Some(entry.route).filter(|route| route.protocol == ROUTE_PROTOCOL));
         })?;
         Ok(routes)
@@ -44,7 +47,7 @@ impl Netlink {
     /// The netlink request failed or timed out.
     pub fn own_networks(&mut self) -> io::Result<Vec<IpNet>> {
         let mut networks = Vec::new();
-        self.dump_routes(libc::RT_TABLE_LOCAL, 0, |entry| networks.extend(entry.local_network()))?;
+        self.dump_routes(libc::RT_TABLE_LOCAL, 0, 0, |entry| networks.extend(entry.local_network()))?;
         Ok(networks)
     }
 
@@ -54,7 +57,7 @@ impl Netlink {
     /// The netlink request failed or timed out.
     pub(crate) fn our_routes(&mut self, interface: u32, table: u32) -> io::Result<Vec<(IpNet, u32)>> {
         let mut routes = Vec::new();
-        self.dump_routes(0, ROUTE_PROTOCOL, |RouteEntry { route, .. }| {
+        self.dump_routes(0, ROUTE_PROTOCOL, 0, |RouteEntry { route, .. }| {
             let is_match =
                 (route.protocol, route.interface, route.table) == (ROUTE_PROTOCOL, interface, table);
             routes.extend((is_match && route.to.prefix_len() > 0).then_some((route.to, route.metric)));
@@ -62,13 +65,40 @@ impl Netlink {
         Ok(routes)
     }
 
-    /// Visits the routes of all tables. A route with several next hops has no gateway, and the interface 0.
-    pub(crate) fn for_each_route(&mut self, mut take: impl FnMut(Route, Option<IpAddr>)) -> io::Result<()> {
-        self.dump_routes(0, 0, |entry| take(entry.route, entry.gateway))
+    /// Returns for IPv4 and for IPv6 whether a blackhole, unreachable or prohibit route can drop a subscriber's packets.
+    /// A default route cannot, and neither can one that loses to another route for the same prefix, as BIRD's do.
+    pub(crate) fn has_drop_routes(&mut self) -> io::Result<[bool; 2]> {
+        let mut networks = Vec::new();
+        for kind in DROP_ROUTE_TYPES {
+            let matters = |it: &RouteEntry| u8::from(it.header.kind) == kind && it.route.to.prefix_len() > 0;
+            self.dump_routes(0, 0, kind, |entry| networks.extend(matters(&entry).then_some(entry.route.to)))?;
+        }
+        let mut found = [false; 2];
+        for net in networks {
+            let found = &mut found[usize::from(net.addr().is_ipv6())];
+            let mut loses_at = |address| {
+                io::Result::Ok(
+                    self.find_route(None, address)?.is_some_and(|it| it.prefix == net.prefix_len()),
+                )
+            };
+            *found = *found || !(loses_at(net.network())? || loses_at(net.broadcast())?);
+        }
+        Ok(found)
     }
 
-    /// Dumps the routes that match `table` and `protocol`. A value of 0 matches all.
-    fn dump_routes(&mut self, table: u8, protocol: u8, mut take: impl FnMut(RouteEntry)) -> io::Result<()> {
+    /// Visits the routes of all tables. A route with several next hops has no gateway, and the interface 0.
+    pub(crate) fn for_each_route(&mut self, mut take: impl FnMut(Route, Option<IpAddr>)) -> io::Result<()> {
+        self.dump_routes(0, 0, 0, |entry| take(entry.route, entry.gateway))
+    }
+
+    /// Dumps the routes that match `table`, `protocol` and the type `kind`. A value of 0 matches all.
+    fn dump_routes(
+        &mut self,
+        table: u8,
+        protocol: u8,
+        kind: u8,
+        mut take: impl FnMut(RouteEntry),
+    ) -> io::Result<()> {
         // This makes the kernel apply the filter. If it fails, the kernel sends additional routes, which the
         // callers filter out.
         let _ = self.socket.set_netlink_strict_chk(true);
@@ -77,6 +107,7 @@ impl Netlink {
             filter.header.address_family = family;
             filter.header.table = table;
             filter.header.protocol = protocol.into();
+            filter.header.kind = kind.into();
             let question = NetlinkRequest::of(GetRoute(filter), libc::NLM_F_DUMP);
             // A full BGP table is too large to buffer, and the kernel never marks a dump of routes as interrupted.
             let result =

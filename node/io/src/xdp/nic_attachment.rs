@@ -1,6 +1,6 @@
 //! Attaches the XDP program to NICs, and maintains the BPF maps of the interfaces through which frames may leave.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -39,6 +39,7 @@ unsafe impl Pod for EgressEntry {}
 pub(crate) struct NicAttachments {
     program: Ebpf,
     own: HashMap<MapData, u32, u64>,
+    vlans: HashMap<MapData, u64, u32>,
     ports: DevMapHash<MapData>,
     exits: HashMap<MapData, u32, EgressEntry>,
     answers: HashMap<MapData, [u8; 4], u64>,
@@ -54,12 +55,14 @@ struct AttachedNic {
     /// The ingress interfaces on which the program sees the NIC's frames. `address` is the NIC's MAC address.
     ingress: Vec<u32>,
     address: Option<[u8; 6]>,
+    /// Its keys in the map `own_vlans`.
+    vlans: BTreeSet<u64>,
 }
 
 impl AttachedNic {
     /// The program passes all frames to the kernel until [`NicAttachments::set_ingress`] is called.
     fn from_attachment(hook: XdpAttachment) -> Self {
-        Self { hook, ingress: Vec::new(), address: None }
+        Self { hook, ingress: Vec::new(), address: None, vlans: BTreeSet::new() }
     }
 }
 
@@ -78,6 +81,7 @@ impl NicAttachments {
             ports: ports.try_into().map_err(load_error)?,
             exits: exits.try_into().map_err(load_error)?,
             answers: answers.try_into().map_err(load_error)?,
+            vlans: take("own_vlans").try_into().map_err(load_error)?,
             needs_tun: take("needs_tun").try_into().map_err(load_error)?,
             program,
             is_inherited: !inherited.is_empty(),
@@ -169,8 +173,23 @@ impl NicAttachments {
         Ok(())
     }
 
+    /// Sets the VLANs whose frames the program accepts from a NIC. Call it after [`Self::set_ingress`].
+    pub(super) fn set_vlans(&mut self, nic: u32, ids: &[u16]) {
+        let Some(attached) = self.attached.get_mut(&nic) else { return };
+        let keys = |ingress: &u32| {
+            let upper = u64::from(*ingress) << 32;
+            ids.iter().map(move |id| upper | u64::from(*id))
+        };
+        let wanted = BTreeSet::from_iter(attached.ingress.iter().flat_map(keys));
+        // The frames of a VLAN that is not in the map take the slow path.
+        attached.vlans.difference(&wanted).for_each(|key| _ = self.vlans.remove(key));
+        wanted.difference(&attached.vlans).for_each(|key| _ = self.vlans.insert(key, &1, 0));
+        attached.vlans = wanted;
+    }
+
     /// Detaches the program from a NIC, which may reset its link. Its egress interfaces must be closed.
     pub(super) fn detach(&mut self, nic: u32) {
+        self.set_vlans(nic, &[]);
         let Some(attached) = self.attached.remove(&nic) else {
             return;
         };
@@ -287,7 +306,7 @@ pub(super) fn index_of(name: &str) -> Result<u32, FastPathError> {
 #[cfg(test)]
 impl XdpProgram {
     /// Attaches the program to these interfaces and opens them for sending. An interface named `trunk` is set
-    /// up for Ethernet pseudowires only.
+    /// up for Ethernet pseudowires only. Each has VLAN 7.
     pub(super) fn attach(&mut self, interfaces: &[String]) -> Result<Vec<XdpAttachment>, String> {
         let links = crate::netlink::Netlink::open().and_then(|mut netlink| netlink.links());
         let links = links.map_err(|error| error.to_string())?;
@@ -295,6 +314,7 @@ impl XdpProgram {
         for link in links.iter().filter(|link| interfaces.contains(&link.name)) {
             ports.attach(link.index)?;
             ports.set_ingress(link.index, vec![link.index], link.address.filter(|_| link.name != "trunk"))?;
+            ports.set_vlans(link.index, &[7]);
             for exit in super::nic_selection::egress_interfaces(link.index, &links) {
                 ports.open(exit, super::transmit_queues::ALL_CPUS).map_err(|error| error.to_string())?;
             }

@@ -432,6 +432,7 @@ impl NicMonitor {
             nic_selection::ingress_interfaces(link, &around.links),
             address.as_ref().ok().copied(),
         )?;
+        self.ports.set_vlans(link.index, &nic_selection::routed_vlans(link.index, &around.links));
         if let Some(why) = address.err().or_else(|| self.unusable_reason(link, &around.links)) {
             return Err(why);
         }

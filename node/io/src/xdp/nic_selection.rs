@@ -219,6 +219,12 @@ pub(crate) fn egress_interfaces(nic: u32, links: &[Link]) -> Vec<EgressInterface
         .collect()
 }
 
+/// Returns the VLANs of a NIC whose frames the kernel routes in the default VRF.
+pub(super) fn routed_vlans(nic: u32, links: &[Link]) -> Vec<u16> {
+    let above = links.iter().filter(|link| link.below == Some(nic) && link.is_up && link.master.is_none());
+    above.filter_map(|link| link.vlan).filter(|vlan| vlan.is_plain).map(|vlan| vlan.id).collect()
+}
+
 /// Returns the interfaces on which the XDP program sees a NIC's frames: the members of a bond, or else the
 /// NIC itself.
 pub(crate) fn ingress_interfaces(nic: &Link, links: &[Link]) -> Vec<u32> {
@@ -236,6 +242,13 @@ mod tests {
 
     fn link(index: u32, name: &str, kind: &str) -> Link {
         Link { index, name: name.into(), kind: kind.into(), address: Some([2; 6]), ..Link::default() }
+    }
+
+    #[test]
+    fn only_a_vlan_that_is_up_and_in_the_default_vrf_is_routed() {
+        let up = |index, id, below| Link { is_up: true, ..vlan(index, id, below) };
+        let links = [up(2, 10, 1), vlan(3, 11, 1), Link { master: Some(9), ..up(4, 12, 1) }, up(5, 13, 8)];
+        assert_eq!(routed_vlans(1, &links), [10]);
     }
 
     fn vlan(index: u32, id: u16, below: u32) -> Link {

@@ -42,7 +42,7 @@ pub(super) const PROBE: &str = "probe";
 const TRACEPOINTS: [(&str, &str); 2] =
     [("on_transmit", "xdp_devmap_xmit"), ("on_refusal", "xdp_redirect_err")];
 /// The names of the per-packet outcomes, in the order of `enum outcome` in `fast.h`.
-pub const OUTCOMES: [&str; 23] = [
+pub const OUTCOMES: [&str; 25] = [
     "fast",
     "not_ours",
     "form",
@@ -66,11 +66,11 @@ pub const OUTCOMES: [&str; 23] = [
     "rate_up",
     "rate_down",
     "no_queue",
+    "split",
+    "aborted",
 ];
 /// The index of `FAST` in `enum outcome`: packets forwarded from subscribers.
 const FAST: u32 = 0;
-/// The index of `NO_QUEUE`: packets on a CPU for which the NIC has no transmit queue.
-const NO_QUEUE: u32 = DOWN - 1;
 /// The index of `DOWN`: packets forwarded to subscribers.
 const DOWN: u32 = OUTCOMES.len() as u32;
 /// The index of `ONWARD_TO`: packets forwarded from tunnel to tunnel.
@@ -198,6 +198,7 @@ pub(crate) struct XdpProgram {
     protected_now: BTreeSet<(u128, u8)>,
     vrfs: VrfMaps,
     lease: Array<MapData, u64>,
+    drop_routes: Array<MapData, u32>,
     outcomes: PerCpuArray<MapData, u64>,
     has_tracepoints: bool,
 }
@@ -246,7 +247,7 @@ impl XdpProgram {
             counters: mapped(&aggregated, XdpAggregates::COUNTERS_LINES)?,
         };
         let (rings, readers, division) = (take("rings"), take("readers"), take("division"));
-        let (heartbeat, index) = (take("heartbeat"), take("address_index"));
+        let (heartbeat, index, drop_routes) = (take("heartbeat"), take("address_index"), take("drop_routes"));
         for name in [PROGRAM, PROBE] {
             let loaded = program.program_mut(name).expect("defined in the BPF object");
             let loaded: &mut Xdp = loaded.try_into().map_err(load_error)?;
@@ -276,6 +277,7 @@ impl XdpProgram {
             protected: protected.try_into().map_err(load_error)?,
             protected_now: BTreeSet::new(),
             lease: lease.try_into().map_err(load_error)?,
+            drop_routes: drop_routes.try_into().map_err(load_error)?,
             outcomes: outcomes.try_into().map_err(load_error)?,
             has_tracepoints: attach_tracepoints(&mut program),
             program: Some(program),
@@ -285,6 +287,12 @@ impl XdpProgram {
     /// Sets the time since boot at which the XDP program stops forwarding.
     pub(super) fn set_lease(&mut self, until_ns: u64) -> Result<(), MapError> {
         self.lease.set(0, &until_ns, 0)
+    }
+
+    /// Makes the program look up the route of each downstream packet in IPv4, and in IPv6.
+    pub(super) fn set_drop_routes(&mut self, [ipv4, ipv6]: [bool; 2]) {
+        // An in-bounds write to an array map cannot fail.
+        let _ = self.drop_routes.set(0, &(u32::from(ipv4) | u32::from(ipv6) << 1), 0);
     }
 
     /// Returns the memory-mapped counters and token buckets of a slot pair: the two flow entries of a
@@ -313,11 +321,6 @@ impl XdpProgram {
     /// How often the program has used a next hop's last known MAC address, because the kernel had none.
     pub(crate) fn last_known_uses(&self) -> u64 {
         self.counter(LAST_KNOWN)
-    }
-
-    /// The counter of the outcome `no_queue`.
-    pub(crate) fn packets_without_queue(&self) -> u64 {
-        self.counter(NO_QUEUE)
     }
 
     /// See [`super::FastPath::failed_redirects`].
@@ -556,8 +559,8 @@ mod tests {
         let (outcomes, others) = in_c.split_at(OUTCOMES.len());
         assert_eq!(outcomes, OUTCOMES.map(str::to_uppercase));
         assert_eq!(others, ["DOWN", "ONWARD_TO", "LAST_KNOWN", "SETTLED", "UNSENT", "OUTCOMES"]);
-        let named = [FAST, NO_QUEUE, DOWN, ONWARD_TO, LAST_KNOWN, UNSENT].map(|at| &in_c[at as usize]);
-        assert_eq!(named, ["FAST", "NO_QUEUE", "DOWN", "ONWARD_TO", "LAST_KNOWN", "UNSENT"]);
+        let named = [FAST, DOWN, ONWARD_TO, LAST_KNOWN, UNSENT].map(|at| &in_c[at as usize]);
+        assert_eq!(named, ["FAST", "DOWN", "ONWARD_TO", "LAST_KNOWN", "UNSENT"]);
     }
 
     #[test]

@@ -184,3 +184,43 @@ fn a_short_packet_leaves_in_a_padded_frame() {
     assert_eq!((packet.len(), verdict, out.len()), (29, REDIRECT, MIN_FRAME_LEN));
     assert_eq!(out[ETHERNET + 20..], [&packet[20..], &[0; 17]].concat());
 }
+
+#[test]
+#[ignore = "needs root: run by the test command"]
+fn frame_of_a_vlan_that_the_host_lacks_goes_to_the_kernel() {
+    let mut bed = fixture_with_family(false);
+    let packet = udp(false, 4000, 7, 100);
+    let upstream = from_lac(&tunnel(4), 0, &super::limits::message(&packet));
+    for (interface, frame) in [("access", upstream), ("core", ethernet(&swap_addresses(&packet)))] {
+        let verdicts = [7, 0xa007, 0xa000, 666].map(|control: u16| {
+            let tagged = [&frame[..12], &[0x81, 0], &control.to_be_bytes(), &frame[12..]].concat();
+            bed.kernel.test_run(interface, &tagged).0
+        });
+        assert_eq!(verdicts, [REDIRECT, REDIRECT, REDIRECT, PASS], "{interface}");
+    }
+}
+
+#[test]
+#[ignore = "needs root: run by the test command"]
+fn packet_to_a_subscriber_with_a_drop_route_goes_to_the_kernel() {
+    let mut subscriber = session(4, 11, [10, 0, 0, 1]);
+    let packets = [false, true].map(|v6| swap_addresses(&udp(v6, 4000, 7, 100)));
+    let address6 = std::net::Ipv6Addr::from_octets(*packets[1][24..].first_chunk().expect("an address"));
+    (subscriber.ipv6, subscriber.routes) = (true, vec![ipnet::IpNet::V6(address6.into()).into()]);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[subscriber]);
+    let mut after = |change: &str| {
+        shell(change);
+        let found = crate::netlink::Netlink::open().and_then(|mut it| it.has_drop_routes()).expect("routes");
+        bed.kernel.set_drop_routes(found);
+        // The program reads that once per tick.
+        std::thread::sleep(Duration::from_millis(20));
+        (found, packets.each_ref().map(|packet| bed.kernel.test_run("core", &ethernet(packet)).0))
+    };
+    let as_with_bird = "ip route add 10.0.0.0/24 dev access; ip route add blackhole 10.0.0.0/24 metric 32";
+    assert_eq!(after(as_with_bird), ([false; 2], [REDIRECT; 2]));
+    assert_eq!(after("ip route add blackhole 10.0.0.9"), ([true, false], [REDIRECT; 2]));
+    for kind in ["blackhole", "unreachable", "prohibit"] {
+        let both = format!("ip route replace {kind} 10.0.0.1; ip route replace {kind} {address6}");
+        assert_eq!(after(&both), ([true; 2], [PASS; 2]), "{kind}");
+    }
+}
