@@ -44,6 +44,7 @@ macro_rules! codes {
 codes! {
     VrfDown => "vrf_down", "The node does not reach the routers of a VRF, or its host does not isolate the VRF.";
     NoTun => "no_tun", "The node has no TUN interface, so it forwards no traffic.";
+    HostState => "host_state", "A setting of the node's host keeps it from forwarding, or another program keeps changing one.";
     Removed => "removed", "The node was removed from the cluster.";
     DiskFull => "disk_full", "The volume of the data directory is full.";
     DiskLow => "disk_low", "That volume is nearly full.";

@@ -62,6 +62,8 @@ pub struct ProcessState {
     pub has_tun: bool,
     /// A description of the TUN device's state.
     pub tun_text: String,
+    /// What is wrong with the host's network configuration.
+    pub host: Arc<holdfast_io::host_state::HostFaults>,
     /// Whether the sockets for L2TPv3 over IP are open.
     pub over_ip: super::IpTransportState,
     /// The packet filters in use, with their counters.

@@ -24,28 +24,30 @@ use std::sync::Arc;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::process::allocator;
 use holdfast_io::tasks::{Task, Tasks};
-use holdfast_monitoring::disk_space::{self, DiskSpace};
+use holdfast_monitoring::disk_space;
 
 use self::reachability::TunState;
 use self::readiness::ReadinessSources;
+use crate::ProcessState;
 
 /// Starts the periodic checks.
 pub fn spawn_watchers(
     tasks: &mut Tasks,
     node: &Arc<NodeHandles>,
     sources: &ReadinessSources,
-    space: &Arc<DiskSpace>,
-    has_tun: bool,
+    process: &Arc<ProcessState>,
 ) {
     let common = &node.common;
-    let device = match (has_tun, node.engine.gate.carries) {
+    let device = match (process.has_tun, node.engine.gate.carries) {
         (true, _) => TunState::Open,
         (false, false) => TunState::Missing,
         (false, true) => TunState::None,
     };
-    tasks.spawn(Task::essential("reachability"), &(sources.clone(), device), |(sources, device)| {
-        reachability::run(sources.common, sources.outlook, device)
-    });
+    tasks.spawn(
+        Task::essential("reachability"),
+        &(sources.clone(), device, process.host.clone()),
+        |(sources, device, host)| reachability::run(sources.common, sources.outlook, device, host),
+    );
     tasks.spawn(Task::essential("removed-members"), common, removed_members::run);
     tasks.spawn(Task::essential("quotas"), node, quota_poll::run);
     tasks.spawn(Task::essential("fitness"), node, fitness_poll::run);
@@ -58,7 +60,7 @@ pub fn spawn_watchers(
     tasks.spawn(Task::optional("certificate-expiry"), &node.config, certificate_log::run);
     tasks.spawn(Task::optional("readiness-log"), sources, readiness::log_problems);
     tasks.spawn(Task::optional("free-memory"), &(), |()| allocator::purge_periodically());
-    let disk = (space.clone(), node.config.load().node.data_dir.clone(), node.metrics.clone());
+    let disk = (process.space.clone(), node.config.load().node.data_dir.clone(), node.metrics.clone());
     tasks.spawn(Task::optional("disk-space"), &disk, |(space, dir, metrics)| {
         disk_space::run(space, dir, metrics)
     });

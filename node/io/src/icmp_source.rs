@@ -29,7 +29,6 @@ impl AcceptedSources {
     /// Enables `accept_local` on a new device, and returns the sources that the kernel then accepts. The
     /// sysctls may be read-only in a container.
     pub(crate) fn by_device(name: &str) -> Self {
-        let setting = |interface: &str, key: &str| format!("/proc/sys/net/ipv4/conf/{interface}/{key}");
         // This has no effect if `send_redirects` is enabled for "all". The packet threads then drop the
         // kernel's redirects.
         let _ = fs::write(setting(name, "send_redirects"), "0");
@@ -41,15 +40,7 @@ impl AcceptedSources {
             );
             return Self::Nothing;
         }
-        // The kernel uses the higher of the two values.
-        let filters = ["all", name].map(|interface| {
-            let value = fs::read_to_string(setting(interface, "rp_filter"));
-            value.map_or(0, |value| value.trim().parse().unwrap_or(0))
-        });
-        match filters.into_iter().max() {
-            Some(STRICT) => Self::Device,
-            _ => Self::All,
-        }
+        if has_strict_reverse_path(name) { Self::Device } else { Self::All }
     }
 
     /// Returns the source address for an ICMP error to `to` that is written to the TUN device, whose address
@@ -61,6 +52,20 @@ impl AcceptedSources {
             (Self::All, IpAddr::V4(_)) | (_, IpAddr::V6(_)) => source_address_for(to),
         }
     }
+}
+
+/// Whether the kernel applies strict reverse path filtering to an interface.
+pub(crate) fn has_strict_reverse_path(name: &str) -> bool {
+    // The kernel uses the higher of the two values.
+    let filters = ["all", name].map(|interface| {
+        let value = fs::read_to_string(setting(interface, "rp_filter"));
+        value.map_or(0, |value| value.trim().parse().unwrap_or(0))
+    });
+    filters.into_iter().max() == Some(STRICT)
+}
+
+fn setting(interface: &str, key: &str) -> String {
+    format!("/proc/sys/net/ipv4/conf/{interface}/{key}")
 }
 
 /// Returns the source address that the kernel would select for `to`, unless it is link-local.

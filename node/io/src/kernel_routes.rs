@@ -6,8 +6,7 @@
 //! conflict is logged and the route is retried. All routes vanish with the interface.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{io, mem};
 
@@ -26,14 +25,13 @@ const MAIN: u32 = 254;
 #[derive(Debug)]
 pub struct KernelRoutes {
     netlink: Netlink,
-    interface: u32,
+    link: TunInterfaceHandle,
     /// The routes that are restored together with the device's link.
     device: BTreeSet<IpNet>,
     present: BTreeSet<IpNet>,
     failed: BTreeSet<IpNet>,
     retry_at: Duration,
-    restored: Arc<AtomicU64>,
-    /// The value of `restored` for which `present` is valid.
+    /// The value of [`TunInterfaceHandle::route_losses`] for which `present` is valid.
     seen: u64,
     /// Routes of an earlier process, which may no longer be wanted.
     inherited: Vec<IpNet>,
@@ -41,25 +39,20 @@ pub struct KernelRoutes {
 
 impl KernelRoutes {
     /// Starts managing the routes of a TUN device that already has the routes `device`, and possibly those of
-    /// a previous process. `restored` is incremented whenever the link is set up again.
+    /// a previous process.
     ///
     /// # Errors
     /// The netlink socket cannot be opened.
-    pub fn open(
-        link: &TunInterfaceHandle,
-        device: BTreeSet<IpNet>,
-        restored: Arc<AtomicU64>,
-    ) -> io::Result<Self> {
+    pub fn open(link: &TunInterfaceHandle, device: BTreeSet<IpNet>) -> io::Result<Self> {
         let inherited: Vec<_> = link.left_routes(MAIN)?.into_iter().map(|(to, _)| to).collect();
         Ok(Self {
             netlink: Netlink::open()?,
-            interface: link.index(),
+            link: link.clone(),
             present: device.iter().chain(&inherited).copied().collect(),
             device,
             failed: BTreeSet::new(),
             retry_at: Duration::ZERO,
-            seen: restored.load(Ordering::Acquire),
-            restored,
+            seen: link.route_losses().load(Ordering::Acquire),
             inherited,
         })
     }
@@ -68,10 +61,13 @@ impl KernelRoutes {
     /// without a change, to repair routes.
     pub fn update(&mut self, mut changed: Vec<IpNet>, is_wanted: impl Fn(&IpNet) -> bool) {
         changed.extend(mem::take(&mut self.inherited));
-        let restored = self.restored.load(Ordering::Acquire);
-        if mem::replace(&mut self.seen, restored) != restored {
-            // The kernel drops the routes of a link that is set down.
-            changed.extend(mem::replace(&mut self.present, self.device.clone()));
+        let losses = self.link.route_losses().load(Ordering::Acquire);
+        if self.seen != losses
+            && let Ok(left) = self.netlink.our_routes(self.link.index(), MAIN)
+        {
+            self.seen = losses;
+            let left = left.into_iter().map(|(to, _)| to).chain(self.device.iter().copied()).collect();
+            changed.extend(mem::replace(&mut self.present, left));
             changed.extend(&self.device);
             self.retry_at = Duration::ZERO;
         }
@@ -87,7 +83,7 @@ impl KernelRoutes {
 
     /// Creates the manager of the routes in the other VRFs.
     pub fn of_vrfs(&self) -> crate::vrf::VrfRoutes {
-        crate::vrf::VrfRoutes::new(self.interface)
+        crate::vrf::VrfRoutes::new(self.link.index(), self.link.route_losses().clone())
     }
 
     fn add(&mut self, net: IpNet) {
@@ -128,6 +124,6 @@ impl KernelRoutes {
 
     /// Builds the route for `to`. Metric 0 has the highest priority, and on removal it matches any metric.
     fn route(&self, to: IpNet) -> Route {
-        Route { to, interface: self.interface, table: MAIN, protocol: ROUTE_PROTOCOL, metric: 0 }
+        Route { to, interface: self.link.index(), table: MAIN, protocol: ROUTE_PROTOCOL, metric: 0 }
     }
 }

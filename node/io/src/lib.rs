@@ -29,6 +29,8 @@ mod event_limiter;
 pub mod handle;
 #[deny(unsafe_code)]
 pub mod host_facts;
+#[deny(unsafe_code)]
+pub mod host_state;
 mod icmp_source;
 mod idle_watch;
 pub mod inbound;

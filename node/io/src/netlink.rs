@@ -46,6 +46,7 @@ pub(crate) use nftables::NESTED;
 pub(crate) use notifications::Change;
 pub use notrack::NotrackTable;
 pub use port_guard::guard_ports;
+pub(crate) use port_unreachable::is_port_unreachable_suppressed;
 pub use port_unreachable::suppress_port_unreachable;
 pub(crate) use route_lookup::Hop;
 pub use route_lookup::{INTERNET, INTERNET6, MatchedRoute};

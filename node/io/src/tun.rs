@@ -18,7 +18,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use holdfast_config::Config;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use libc::{c_int, ifreq};
 use socket2::{Domain, Socket, Type};
@@ -61,6 +63,21 @@ pub struct TunConfig {
     pub anycast: Vec<IpAddr>,
     /// Whether to request segmentation offloads. Without them, every packet is read and written individually.
     pub offload: bool,
+}
+
+impl TunConfig {
+    /// The settings of a node with this configuration.
+    pub fn of(config: &Config) -> Self {
+        Self {
+            name: config.tun.name.clone(),
+            address: config.gateway(),
+            mtu: config.tun.mtu,
+            routes: config.ipv4_pools().flat_map(|pool| pool.prefixes.clone()).collect(),
+            routes6: config.prefix_units().map(|(prefix, _)| prefix).collect(),
+            anycast: config.anycast.as_ref().map_or_else(Vec::new, |anycast| anycast.addresses.clone()),
+            offload: config.tun.offload,
+        }
+    }
 }
 
 /// Why the TUN device could not be set up.
@@ -145,6 +162,8 @@ pub struct TunInterfaceHandle {
     is_adopted: bool,
     /// Without it, the routes of a crashed daemon stay until the kernel has removed the device.
     crash_signal: Option<Arc<CrashSignal>>,
+    link_resets: Arc<AtomicU64>,
+    route_losses: Arc<AtomicU64>,
 }
 
 impl Tun {
@@ -199,6 +218,8 @@ impl Tun {
             index,
             is_adopted: exists,
             crash_signal: CrashSignal::new().ok().map(Arc::new),
+            link_resets: Arc::default(),
+            route_losses: Arc::default(),
         };
         link.set_kept(exists);
         link.configure(exists)?;
@@ -279,7 +300,30 @@ impl TunInterfaceHandle {
     /// # Errors
     /// Returns the first error. The caller should retry.
     pub fn restore(&self) -> Result<(), TunError> {
-        self.configure(true)
+        self.configure(true)?;
+        // In this order, so that nothing is announced again before the node has confirmed its state.
+        self.link_resets.fetch_add(1, Ordering::Release);
+        self.route_losses.fetch_add(1, Ordering::Release);
+        Ok(())
+    }
+
+    /// Like [`Self::restore`], for an interface that has stayed up. Its remaining announcements are left in place.
+    pub(crate) fn repair(&self) -> Result<(), TunError> {
+        self.configure(true).map(|()| _ = self.route_losses.fetch_add(1, Ordering::Release))
+    }
+
+    /// Counts how often the link was set up again.
+    pub(crate) fn link_resets(&self) -> &Arc<AtomicU64> {
+        &self.link_resets
+    }
+
+    /// Counts how often routes through the interface may have been lost. Their owners then add them again.
+    pub(crate) fn route_losses(&self) -> &Arc<AtomicU64> {
+        &self.route_losses
+    }
+
+    pub(crate) fn config(&self) -> &TunConfig {
+        &self.config
     }
 
     /// Sets the interface's addresses, MTU and routes, and sets it up. With `again`, an existing route is

@@ -36,7 +36,7 @@ pub(super) fn spawn(node: &mut RunningNode, backend: &Arc<NodeBackend>, stop: mp
     holdfast_accounting::spawn_tasks(tasks, &shared.common, &process.checkpoint, Arc::new(client));
 
     let sources = process.sources(shared);
-    spawn_watchers(tasks, shared, &sources, &process.space, process.has_tun);
+    spawn_watchers(tasks, shared, &sources, process);
     spawn_recorders(tasks, shared, &process.history, &process.quality);
     tasks.spawn(Task::essential("freeze"), &(sources, stop), stop_when_freeze_ends);
     tasks.spawn(Task::essential("aggregate-reloads"), &shared.common, aggregates::regroup_after_reloads);

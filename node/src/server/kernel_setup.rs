@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use holdfast_config::{Config, TunMode};
 use holdfast_io::anycast::{AnycastService, ParentConnection};
+use holdfast_io::host_state::{HostContext, HostFaults};
 use holdfast_io::netlink::{self, NotrackTable};
 use holdfast_io::process::host;
 use holdfast_io::xdp::{self, ConfiguredAddresses, FastPathConfig, XdpRestartState};
 use holdfast_io::{
-    Dataplane, InheritedTun, KernelRoutes, ThreadProgressRegistry, Tun, TunConfig, TunError, clock,
+    Dataplane, InheritedTun, KernelRoutes, ThreadProgressRegistry, Tun, TunConfig, TunError,
+    TunInterfaceHandle, clock,
 };
+use holdfast_table::RuntimeHandles;
 
 use super::StartError;
 
@@ -32,37 +35,13 @@ pub(crate) fn open_tun(
     if config.tun.enabled == TunMode::Never {
         return Ok(Err("the TUN interface is disabled in the configuration".into()));
     }
-    let wanted = TunConfig {
-        name: config.tun.name.clone(),
-        address: config.gateway(),
-        mtu: config.tun.mtu,
-        routes: config.ipv4_pools().flat_map(|pool| pool.prefixes.clone()).collect(),
-        routes6: config.prefix_units().map(|(prefix, _)| prefix).collect(),
-        anycast: config.anycast.as_ref().map_or_else(Vec::new, |anycast| anycast.addresses.clone()),
-        offload: config.tun.offload,
-    };
+    let wanted = TunConfig::of(config);
     let opened = match left {
         Some(left) => Tun::adopt(&wanted, queues, left),
         None => open_when_free(&wanted, queues),
     };
     match opened {
-        Ok(tun) => {
-            if !host::forwards_ipv4() {
-                tracing::warn!(
-                    "IPv4 forwarding is disabled in the kernel, so subscribers can reach only this host; run \
-                     sysctl net.ipv4.ip_forward=1"
-                );
-            }
-            if config.spaces().flat_map(|space| space.whole_networks()).any(|net| net.addr().is_ipv6())
-                && !host::forwards_ipv6()
-            {
-                tracing::warn!(
-                    "IPv6 forwarding is disabled in the kernel, so subscribers can reach only this host; run \
-                     sysctl net.ipv6.conf.all.forwarding=1"
-                );
-            }
-            Ok(Ok(tun))
-        }
+        Ok(tun) => Ok(Ok(tun)),
         Err(error) if config.tun.enabled == TunMode::Always => Err(StartError::Tun(error)),
         Err(error) if config.tun.enabled == TunMode::Optional => {
             tracing::warn!(
@@ -108,15 +87,10 @@ pub(crate) fn start_anycast(
 }
 
 /// Creates the manager of the kernel routes to the TUN device, which change with sessions and reloads.
-pub(crate) fn start_routes(
-    config: &Config,
-    tun: Option<&Tun>,
-    presence: Option<&AnycastService>,
-) -> Result<Option<KernelRoutes>, StartError> {
+pub(crate) fn start_routes(config: &Config, tun: Option<&Tun>) -> Result<Option<KernelRoutes>, StartError> {
     let Some(tun) = tun else { return Ok(None) };
     let present = config.networks().into_iter().collect();
-    let restored = presence.map_or_else(Default::default, AnycastService::restored);
-    Ok(Some(KernelRoutes::open(tun.link(), present, restored)?))
+    Ok(Some(KernelRoutes::open(tun.link(), present)?))
 }
 
 /// Spreads downstream packets over the packet threads. Returns the text for `holdfast status` if that fails.
@@ -155,18 +129,39 @@ pub(crate) fn exempt_from_conntrack(config: &Config, has_tun: bool) -> Option<No
     .ok()
 }
 
-/// Keeps the host from telling LACs that the L2TP port is closed once this process has exited.
-pub(crate) fn suppress_port_unreachable(config: &Config, has_tun: bool) {
+/// Keeps the host from telling LACs that the L2TP port is closed once this process has exited. Returns the ports for
+/// which it does.
+pub(crate) fn suppress_port_unreachable(config: &Config, has_tun: bool) -> Vec<u16> {
     if !has_tun || is_loopback_only(config) {
-        return;
+        return Vec::new();
     }
-    if let Err(error) = netlink::suppress_port_unreachable(&config.tun.name, &l2tp_ports(config)) {
+    let ports = l2tp_ports(config);
+    if let Err(error) = netlink::suppress_port_unreachable(&config.tun.name, &ports) {
         tracing::warn!(
             "cannot suppress ICMP Port Unreachable: nf_tables: {error}. While the daemon is down, these messages \
              make some LACs close their tunnels, and quote packets that IPsec has decrypted; use a kernel with \
              CONFIG_NF_TABLES_INET"
         );
+        return Vec::new();
     }
+    ports
+}
+
+/// Starts the reconciler of the host. A node without a TUN device has set up nothing.
+pub(crate) fn start_reconciler(
+    (link, suppressed_ports): (Option<TunInterfaceHandle>, Vec<u16>),
+    common: &RuntimeHandles,
+    progress: &Arc<ThreadProgressRegistry>,
+) -> Result<Arc<HostFaults>, StartError> {
+    let Some(link) = link else { return Ok(Arc::default()) };
+    let (config, metrics) = (common.config.clone(), common.metrics.clone());
+    Ok(HostFaults::start(HostContext {
+        link,
+        suppressed_ports,
+        config,
+        progress: progress.clone(),
+        metrics,
+    })?)
 }
 
 fn l2tp_ports(config: &Config) -> Vec<u16> {

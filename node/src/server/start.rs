@@ -169,7 +169,8 @@ impl RunningNode {
         front.open_on_tun(&config).await?;
         let untracked = exempt_from_conntrack(&config, tun.is_ok());
         let mut sockets = SocketGroup::adopt(&config.node.listen, count, std::mem::take(&mut claim.sockets))?;
-        kernel_setup::suppress_port_unreachable(&config, tun.is_ok());
+        let suppressed_ports = kernel_setup::suppress_port_unreachable(&config, tun.is_ok());
+        let link = tun.as_ref().ok().map(|tun| tun.link().clone());
         let over_ip = holdfast_daemon::IpTransportState::open(&config, &mut sockets);
         let own = resources_for_keeper(&config, &sockets, tun.as_ref().ok(), &mut claim);
         let coa = CoaSocket::open(&config.coa.listen)?;
@@ -177,7 +178,7 @@ impl RunningNode {
         let presence = start_anycast(&config, tun.as_ref().ok(), parent, &registry)?;
         let note = tun.as_ref().ok().and_then(|tun| spread_downloads(&config, tun));
         let (tun_text, has_tun) = (describe_tun(&config, tun.as_ref(), note), tun.is_ok());
-        let routes = start_routes(&config, tun.as_ref().ok(), presence.as_deref())?;
+        let routes = start_routes(&config, tun.as_ref().ok())?;
         let gateway = config.gateway();
         let transport = members.clone().map(|members| {
             Arc::new(TransportToGroupOwner::new(table.clone(), members)) as Arc<dyn InterNodeTransport>
@@ -207,6 +208,7 @@ impl RunningNode {
             members: members.clone(),
             metrics: metrics.clone(),
         };
+        let host = kernel_setup::start_reconciler((link, suppressed_ports), &common, &registry)?;
         // The timeline starts before the wait for a quorum, so that it records and answers during that wait.
         let stored = replica.table();
         let is_upgrade = stored.known_nodes().next().is_some() && stored.version() < COMMAND_VERSION;
@@ -279,6 +281,7 @@ impl RunningNode {
             started: clock::since_boot(),
             has_tun,
             tun_text,
+            host,
             over_ip,
             finalization,
             filters: ArcSwap::from(filters),

@@ -3,6 +3,7 @@
 mod backup_lines;
 mod degraded;
 mod ethernet;
+mod host_state;
 pub(crate) mod ipsec;
 mod ipv6;
 mod kill;
@@ -618,6 +619,12 @@ pub(crate) const ALL: &[Scenario] = &[
                 prefix, and rebinds them after a second kill",
         needs: LabRequirement::Radius,
         play: ipv6::renew_and_rebind,
+    },
+    Scenario {
+        name: "host-state",
+        about: "damage each link, address, route, sysctl and nftables table that a node needs, on one node and then on all",
+        needs: LabRequirement::Radius,
+        play: host_state::damage_each,
     },
     Scenario {
         name: soak::NAME,

@@ -117,13 +117,18 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
     let is_removed = shared.members.as_ref().is_some_and(|members| members.is_removed(node));
     let is_full = shared.table.published().reserve_in_use();
     let full = "the disk of the data directory is full: new calls are refused; free some space";
-    // Without a TUN interface, the TUN warning makes "no route to the core" redundant.
-    let is_new = |one: &ServiceProblem| process.has_tun || *one != ServiceProblem::NoRouteToCore;
+    // A warning about the TUN interface or the host makes "no route to the core" redundant.
+    let is_new = |one: &ServiceProblem| {
+        (process.has_tun && !process.host.stop_traffic()) || *one != ServiceProblem::NoRouteToCore
+    };
     let problems = process.hindrances(shared).into_iter().filter(is_new);
     let problems = problems.filter(|one| !matches!(one, ServiceProblem::Unfit(_)));
     (!process.has_tun)
         .then(|| Code::NoTun.with(&process.tun_text))
         .into_iter()
+        .chain(
+            process.host.all().iter().map(|fault| Code::HostState.about(fault.item.to_string(), &fault.text)),
+        )
         .chain(vrfs_down::conditions(shared, |_| true))
         .chain(is_removed.then(|| Code::Removed.with(removed_members::removed_text(node))))
         .chain(is_full.then(|| Code::DiskFull.with(full)))

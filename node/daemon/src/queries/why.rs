@@ -242,8 +242,12 @@ fn node_problems(shared: &NodeHandles, process: &ProcessState, sessions: &[Sessi
     let vrfs = vrfs_down::conditions(shared, |vrf| {
         vrf.relay.is_none() && sessions.iter().any(|session| session.vrf == vrf.name)
     });
+    // With anycast, any member forwards the packets of any session.
+    let host =
+        Vec::from_iter(process.host.all().iter().filter(|it| it.stops_traffic).map(|it| it.text.clone()));
     riding
         .into_iter()
+        .chain(host)
         .chain(vrfs.map(|condition| condition.text))
         .chain(ours.map(|one| one.text()))
         .chain(reachability_warnings(shared, sessions))

@@ -21,6 +21,7 @@ use holdfast_cluster::limits::{ROUTE_FAILED_POLLS, ROUTE_POLL_INTERVAL_MS};
 use holdfast_cluster::reachability::{Found, Lookout, Reachability, RouteState, Sample};
 use holdfast_config::Config;
 use holdfast_io::anycast::bird_client::BgpNeighbours;
+use holdfast_io::host_state::HostFaults;
 use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::time::MissedTickBehavior;
@@ -66,7 +67,12 @@ pub enum TunState {
 }
 
 /// Checks the reachability periodically. Spawn it as a task.
-pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, device: TunState) {
+pub async fn run(
+    common: RuntimeHandles,
+    routing: Arc<ArcSwap<RoutingStatus>>,
+    device: TunState,
+    host: Arc<HostFaults>,
+) {
     let config = common.config.load_full();
     let me = config.node.id;
     let members = common.members.as_ref();
@@ -102,6 +108,10 @@ pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, d
         let mut reach = watch.handle_poll(&snapshot, others_have_core);
         reach.lacs = sampler.reported(reach.lacs);
         if let Some(members) = members {
+            // A member that loses packets counts as one without a route, so that better members take over.
+            if host.stop_traffic() {
+                reach.core = RouteState::Lost;
+            }
             members.set_reachability(reach);
         }
         let before = routing.load_full();

@@ -20,8 +20,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use holdfast_protocol::Group;
 use ipnet::IpNet;
@@ -116,37 +115,30 @@ pub(crate) struct BirdTableAnnouncer {
     link: TunInterfaceHandle,
     table: u32,
     wanted: DesiredRoutes,
-    /// The routes in the kernel table, by prefix and metric, each with the value of `restored` when it was
+    /// The routes in the kernel table, by prefix and metric, each with the value of `seen` when it was
     /// added.
     present: BTreeMap<(IpNet, u32), u64>,
     /// Whether `present` was inherited from the previous process, whose fast path keeps forwarding until this
     /// process is ready.
     is_left: bool,
-    /// Counts how often the link was set up again; `seen` is the last value processed. The kernel deletes a
-    /// link's routes when it goes down.
-    restored: Arc<AtomicU64>,
+    /// The last value of [`TunInterfaceHandle::route_losses`] that was processed.
     seen: u64,
 }
 
 impl BirdTableAnnouncer {
     /// Opens the announcer for routes through `link` in `table`. `always` holds the anycast addresses, which
-    /// a ready node always announces. `restored` is incremented whenever the link is set up again.
+    /// a ready node always announces.
     ///
     /// # Errors
     /// The netlink socket cannot be opened.
-    pub(crate) fn open(
-        link: TunInterfaceHandle,
-        table: u32,
-        always: Vec<IpNet>,
-        restored: Arc<AtomicU64>,
-    ) -> io::Result<Self> {
+    pub(crate) fn open(link: TunInterfaceHandle, table: u32, always: Vec<IpNet>) -> io::Result<Self> {
         let netlink = Netlink::open()?;
-        let seen = restored.load(Ordering::Acquire);
+        let seen = link.route_losses().load(Ordering::Acquire);
         let present: BTreeMap<_, _> =
             link.left_routes(table)?.into_iter().map(|route| (route, seen)).collect();
         let mut wanted = DesiredRoutes::new(always);
         wanted.mark_dirty(present.keys().map(|(net, _)| *net));
-        Ok(Self { netlink, link, table, wanted, is_left: !present.is_empty(), present, seen, restored })
+        Ok(Self { netlink, link, table, wanted, is_left: !present.is_empty(), present, seen })
     }
 
     fn route(&self, (to, metric): (IpNet, u32)) -> Route {
@@ -186,8 +178,8 @@ impl Announcer for BirdTableAnnouncer {
         if self.is_left {
             return Ok(true);
         }
-        let restored = self.restored.load(Ordering::Acquire);
-        if std::mem::replace(&mut self.seen, restored) != restored {
+        let losses = self.link.route_losses().load(Ordering::Acquire);
+        if std::mem::replace(&mut self.seen, losses) != losses {
             self.wanted.mark_dirty(self.present.keys().map(|(net, _)| *net));
         }
         let due = self.wanted.take_due().into_iter();

@@ -5,7 +5,7 @@
 //! ([`ThreadProgressRegistry::fatal`]).
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -23,7 +23,6 @@ use crate::{ThreadProgressRegistry, TunInterfaceHandle};
 /// Handle of the heartbeat threads. Dropping it sends a shutdown message and stops them.
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
-    restored: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -40,19 +39,17 @@ impl Heartbeat {
         progress: Arc<ThreadProgressRegistry>,
     ) -> io::Result<Self> {
         let device = if_indextoname(link.index())?;
-        let restored = Arc::new(AtomicU64::new(0));
         let signal = link.crash_signal().cloned();
         let sender = HeartbeatSender {
             parent: parent.with_crash_signal(signal.clone()),
             watch: WatchProcessConnection::new(&device.to_string_lossy()).with_crash_signal(signal.clone()),
             link,
             progress,
-            restored: restored.clone(),
             down: false,
             late: false,
         };
         let timer = Arc::new(RedundantTimer::new(HEARTBEAT_INTERVAL, sender));
-        let mut heartbeat = Self { restored, stop: Arc::default(), threads: Vec::new() };
+        let mut heartbeat = Self { stop: Arc::default(), threads: Vec::new() };
         let primary = timer.clone();
         let (arming, armed) = mpsc::channel::<()>();
         heartbeat.spawn("heart", move |stop| {
@@ -82,11 +79,6 @@ impl Heartbeat {
         self.threads.push(thread.spawn(move || Task::essential(name).run_or_stop_node(|| work(&stop)))?);
         Ok(())
     }
-
-    /// Returns a counter of how often the link was set up again. Its routes must be re-added each time.
-    pub(crate) fn restored(&self) -> Arc<AtomicU64> {
-        self.restored.clone()
-    }
 }
 
 impl Drop for Heartbeat {
@@ -104,7 +96,6 @@ struct HeartbeatSender {
     watch: WatchProcessConnection,
     link: TunInterfaceHandle,
     progress: Arc<ThreadProgressRegistry>,
-    restored: Arc<AtomicU64>,
     /// The parent or watch process has set the link down, and it has not been restored yet.
     down: bool,
     /// A hung thread has already been logged.
@@ -142,7 +133,6 @@ impl HeartbeatSender {
         match self.link.restore() {
             Ok(()) => {
                 self.down = false;
-                self.restored.fetch_add(1, Ordering::Release);
                 tracing::warn!(
                     "the TUN link was set down while the daemon was stalled; the link is up again"
                 );

@@ -29,7 +29,7 @@ const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 /// Owns the heartbeat and announcer threads. Dropping it withdraws all routes and stops them.
 #[derive(Debug)]
 pub struct AnycastService {
-    heartbeat: Option<Heartbeat>,
+    _heartbeat: Option<Heartbeat>,
     shared: Arc<SharedDesiredState>,
     thread: Option<JoinHandle<()>>,
 }
@@ -97,12 +97,12 @@ impl AnycastService {
         };
         let heartbeat =
             parent.map(|parent| Heartbeat::start(parent, link.clone(), progress.clone())).transpose()?;
-        let restored = heartbeat.as_ref().map_or_else(Default::default, Heartbeat::restored);
+        let restored = link.link_resets().clone();
         let mut addresses = bird_config::addresses(config);
         // Only one node announces the IPsec addresses. It gets them through `NetworksToAnnounce::slices`
         // instead.
         addresses.retain(|address| !config.ipsec.addresses.contains(&address.addr()));
-        let announcer = BirdTableAnnouncer::open(link.clone(), anycast.table, addresses, restored.clone())?;
+        let announcer = BirdTableAnnouncer::open(link.clone(), anycast.table, addresses)?;
         let shared = Arc::new(SharedDesiredState::default());
         shared.lock().awaits_networks = true;
         let for_thread = shared.clone();
@@ -111,7 +111,7 @@ impl AnycastService {
             Task::essential("announcer").run_or_stop_node(|| serve(&for_thread, announcer, &restored))
         };
         let thread = std::thread::Builder::new().name("announcer".into()).spawn(run)?;
-        Ok(Some(Self { heartbeat, shared, thread: Some(thread) }))
+        Ok(Some(Self { _heartbeat: heartbeat, shared, thread: Some(thread) }))
     }
 
     /// Sets the announcement level. The caller must repeat this about every 100 ms, because a level that was
@@ -163,11 +163,6 @@ impl AnycastService {
         desired.awaits_networks = false;
         desired.revision += 1;
         self.shared.changed.notify_all();
-    }
-
-    /// Returns a counter of how often the link was set up again. The link has lost its routes each time.
-    pub fn restored(&self) -> Arc<AtomicU64> {
-        self.heartbeat.as_ref().map_or_else(Default::default, Heartbeat::restored)
     }
 
     /// Stops the announcer and leaves the current routes in place for as long as the TUN device exists, even
@@ -296,7 +291,7 @@ mod tests {
             let shared = Arc::new(SharedDesiredState::default());
             let (for_thread, announcer, count) = (shared.clone(), notes.clone(), restored.clone());
             let thread = std::thread::spawn(move || serve(&for_thread, announcer, &count));
-            let presence = AnycastService { heartbeat: None, shared, thread: Some(thread) };
+            let presence = AnycastService { _heartbeat: None, shared, thread: Some(thread) };
             Self { presence, notes, restored }
         }
 

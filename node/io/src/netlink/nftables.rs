@@ -96,9 +96,10 @@ pub(super) fn rule(table: &str, chain: &str, expressions: &[Vec<u8>], action: Ve
     request
 }
 
-/// Asks for the rules of a table.
-pub(super) fn rules_request(table: &str) -> NetlinkRequest {
-    table_message(GET_RULES, libc::NLM_F_DUMP, table, None)
+/// Counts the rules of a table. A missing table has none.
+pub(super) fn count_rules(table: &str) -> io::Result<usize> {
+    let question = table_message(GET_RULES, libc::NLM_F_DUMP, table, None);
+    Ok(Netlink::open_protocol(libc::NETLINK_NETFILTER)?.request_dump(&question, |_| Some(()))?.len())
 }
 
 pub(super) fn meta(key: u32) -> Vec<u8> {

@@ -7,8 +7,9 @@
 use std::io;
 
 use super::nftables::{
-    DELETE_TABLE, NEW_TABLE, OUTPUT, OUTPUT_INTERFACE, PROTOCOL, chain, differs_from, drop_packet, equals,
-    meta, padded_interface_name, rule, send_batch, table_message, transaction, transport_bytes,
+    DELETE_TABLE, NEW_TABLE, OUTPUT, OUTPUT_INTERFACE, PROTOCOL, chain, count_rules, differs_from,
+    drop_packet, equals, meta, padded_interface_name, rule, send_batch, table_message, transaction,
+    transport_bytes,
 };
 
 /// The layout of Port Unreachable in one IP version. The offsets count from the start of the ICMP header, and
@@ -41,7 +42,7 @@ const IPV6: Layout = Layout {
 /// # Errors
 /// EPERM without `CAP_NET_ADMIN`; EOPNOTSUPP or ENOENT if the kernel has no nftables for the inet family.
 pub fn suppress_port_unreachable(tun: &str, ports: &[u16]) -> io::Result<()> {
-    let table = format!("holdfast-{tun}-icmp");
+    let table = table_name(tun);
     let create = || table_message(NEW_TABLE, libc::NLM_F_CREATE, &table, None);
     // Create the table first, because deleting a missing table fails.
     let mut messages = vec![create(), table_message(DELETE_TABLE, 0, &table, None)];
@@ -51,6 +52,15 @@ pub fn suppress_port_unreachable(tun: &str, ports: &[u16]) -> io::Result<()> {
             .extend([IPV4, IPV6].map(|layout| rule(&table, "out", &layout.matches(*port), drop_packet())));
     }
     send_batch(&transaction(messages)).map(drop)
+}
+
+/// Whether the table of [`suppress_port_unreachable`] still has its rules. A reload of the firewall removes it.
+pub(crate) fn is_port_unreachable_suppressed(tun: &str, ports: &[u16]) -> io::Result<bool> {
+    Ok(count_rules(&table_name(tun))? == ports.len() * [IPV4, IPV6].len())
+}
+
+fn table_name(tun: &str) -> String {
+    format!("holdfast-{tun}-icmp")
 }
 
 impl Layout {

@@ -6,10 +6,9 @@
 
 use std::io;
 
-use super::Netlink;
 use super::nftables::{
-    DELETE_TABLE, INPUT, INPUT_KIND, NEW_TABLE, PROTOCOL, accept_packet, chain, differs_from, drop_packet,
-    equals, meta, padded_interface_name, rule, rules_request, send_batch, table_message, transaction,
+    DELETE_TABLE, INPUT, INPUT_KIND, NEW_TABLE, PROTOCOL, accept_packet, chain, count_rules, differs_from,
+    drop_packet, equals, meta, padded_interface_name, rule, send_batch, table_message, transaction,
     transport_bytes,
 };
 
@@ -63,7 +62,7 @@ impl VrfIcmpFilter {
     /// EOPNOTSUPP or ENOENT if the kernel has no nftables for the inet family.
     pub(crate) fn ensure(&mut self) -> io::Result<()> {
         let rules = rules();
-        if !self.is_written || self.count_rules().ok() != Some(rules.len()) {
+        if !self.is_written || count_rules(&self.table).ok() != Some(rules.len()) {
             self.replace(rules)?;
             self.is_written = true;
         }
@@ -72,11 +71,6 @@ impl VrfIcmpFilter {
 
     pub(crate) fn remove(&self) -> io::Result<()> {
         self.replace(Vec::new())
-    }
-
-    fn count_rules(&self) -> io::Result<usize> {
-        let mut netlink = Netlink::open_protocol(libc::NETLINK_NETFILTER)?;
-        Ok(netlink.request_dump(&rules_request(&self.table), |_| Some(()))?.len())
     }
 
     fn replace(&self, rules: Vec<FilterRule>) -> io::Result<()> {
@@ -137,14 +131,14 @@ mod tests {
     fn the_filter_returns_after_a_flush_and_leaves_the_fast_path_on() {
         unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
         crate::netlink::suppress_port_unreachable("tun0", &[1701]).expect("nftables");
-        let mut netlink = Netlink::open_protocol(libc::NETLINK_NETFILTER).expect("nftables");
+        let mut netlink = crate::netlink::Netlink::open_protocol(libc::NETLINK_NETFILTER).expect("nftables");
         let mut filter = VrfIcmpFilter::new("tun0");
         for _ in 0..2 {
             filter.ensure().expect("nftables");
-            assert_eq!(filter.count_rules().expect("a dump"), rules().len());
+            assert_eq!(count_rules(&filter.table).expect("a dump"), rules().len());
             assert_eq!(netlink.find_firewall("tun0").expect("a dump"), None);
             filter.remove().expect("nftables");
-            assert_eq!(filter.count_rules().expect("a dump"), 0);
+            assert_eq!(count_rules(&filter.table).expect("a dump"), 0);
         }
     }
 }

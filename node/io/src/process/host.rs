@@ -54,15 +54,3 @@ pub fn missing_fast_path_capabilities() -> Vec<&'static str> {
     let missing = named.into_iter().filter(|(capability, _)| is_missing(*capability));
     missing.map(|(_, name)| name).collect()
 }
-
-/// Like [`forwards_ipv4`], for IPv6.
-pub fn forwards_ipv6() -> bool {
-    std::fs::read_to_string("/proc/sys/net/ipv6/conf/all/forwarding")
-        .map_or(true, |value| value.trim() != "0")
-}
-
-/// Returns whether IPv4 forwarding is enabled. Returns `true` if the setting cannot be read, to avoid a false
-/// warning.
-pub fn forwards_ipv4() -> bool {
-    std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").map_or(true, |value| value.trim() != "0")
-}

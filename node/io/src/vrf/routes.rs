@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Acquire;
 use std::time::Duration;
 
@@ -27,6 +29,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct VrfRoutes {
     tun: u32,
+    /// See [`crate::TunInterfaceHandle::route_losses`].
+    tun_route_losses: Arc<AtomicU64>,
     /// Opened for the first VRF.
     netlink: Option<Netlink>,
     vrfs: BTreeMap<VrfId, RoutesOfVrf>,
@@ -55,8 +59,8 @@ struct Interfaces {
 }
 
 impl VrfRoutes {
-    pub(crate) fn new(tun: u32) -> Self {
-        Self { tun, netlink: None, vrfs: BTreeMap::new(), has_announced: false }
+    pub(crate) fn new(tun: u32, tun_route_losses: Arc<AtomicU64>) -> Self {
+        Self { tun, tun_route_losses, netlink: None, vrfs: BTreeMap::new(), has_announced: false }
     }
 
     /// Sets the networks of a VRF for the next [`Self::sync`].
@@ -77,7 +81,7 @@ impl VrfRoutes {
         }
         let level = anycast.map(AnycastService::level).unwrap_or_default();
         self.has_announced |= level != AnnouncementLevel::Withdrawn;
-        let tun_resets = anycast.map_or(0, |anycast| anycast.restored().load(Acquire));
+        let tun_resets = self.tun_route_losses.load(Acquire);
         let Some(netlink) = &mut self.netlink else { return };
         for (vrf, routes) in &mut self.vrfs {
             let own = host.get(vrf).and_then(|vrf| vrf.interface.as_ref().ok().copied());

@@ -223,13 +223,13 @@ impl NicMonitor {
         }
     }
 
-    /// Forgets NICs that were removed. A starting process also detaches the program from inherited NICs that
+    /// Forgets NICs that were removed, or from which another program has detached ours. A starting process also detaches the program from inherited NICs that
     /// are no longer listed.
     fn sync_links(&mut self, around: &HostNetwork) {
         self.refused.retain(|index, _| around.link(*index).is_some());
         let (links, is_inherited) = (&around.links, self.ports.is_inherited());
         for index in self.nics.keys().copied().collect::<Vec<_>>() {
-            let Some(link) = around.link(index) else {
+            let Some(link) = around.link(index).filter(|link| link.program != 0) else {
                 self.detach(index);
                 continue;
             };

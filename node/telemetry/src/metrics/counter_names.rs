@@ -214,6 +214,8 @@ counters! {
     PrefixExhausted => "prefix_pool_exhausted_total",
         "IPv6 prefixes, addresses and routes that logins did not get: the pool is exhausted or missing, or the value is in \
          use or not assignable.";
+    HostRepairs => "host_repairs_total",
+        "Settings of the host that another program had changed and that the node has restored, such as the TUN interface's routes.";
     RouterAdvertisements => "router_advertisements_total", "Router Advertisements sent.";
     Ipv6TooNarrow => "link_too_narrow_total", "Sessions without IPv6 because their MTU is below 1280 bytes.";
     RouterSolicitations => "router_solicitations_total", "Router Solicitations received.";

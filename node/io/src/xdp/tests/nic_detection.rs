@@ -369,6 +369,18 @@ fn new_firewall_rule_ends_the_lease_without_a_poll() {
 
 #[test]
 #[ignore = "needs root: run by the test command"]
+fn program_that_another_process_has_detached_is_attached_again() {
+    let (far, fast) = build_and_start(&["lac", "isp"]);
+    add_session(&fast);
+    wait_for(&fast, "on", is_fully_active);
+    fast.hooks().into_iter().for_each(XdpAttachment::release);
+    fast.wake();
+    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
+    wait_for(&fast, "a packet on the fast path", |_| send_up(&lac, &isp, OWN).is_some());
+}
+
+#[test]
+#[ignore = "needs root: run by the test command"]
 fn shaping_in_a_child_qdisc_or_on_the_tun_disables_the_fast_path() {
     const TBF: &str = "tbf rate 1gbit burst 100000 latency 50ms";
     let (_far, fast) = build_and_start(&["lac", "isp"]);
