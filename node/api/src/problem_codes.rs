@@ -66,6 +66,8 @@ codes! {
     NoIpTransport => "no_ip_transport", "L2TPv3 over IP protocol 115 does not work.";
     TrunkDown => "trunk_down", "A trunk for pseudowires cannot be used.";
     NicQueues => "nic_queues", "A NIC has no transmit queue for some CPUs, whose packets therefore take the slow path.";
+    FastPathMissed => "fast_path_missed", "For three minutes, a quarter of the node's packets and 10,000 per second have missed the fast path, although they could take it.";
+    NicOverflow => "nic_overflow", "A NIC's receive ring has overflowed in each of the last three minutes.";
     LineMeasurement => "line_measurement", "Lines are not probed as configured, or the results are not stored.";
     Unsupervised => "unsupervised", "No supervisor would restart the daemon.";
     Unwatched => "unwatched", "No watch process would withdraw the routes of a frozen daemon.";

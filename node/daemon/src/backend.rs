@@ -64,6 +64,8 @@ pub struct ProcessState {
     pub tun_text: String,
     /// What is wrong with the host's network configuration.
     pub host: Arc<holdfast_io::host_state::HostFaults>,
+    /// The problems of packets that miss the fast path or a NIC's ring.
+    pub packet_losses: ArcSwap<Vec<holdfast_api::Condition>>,
     /// Whether the sockets for L2TPv3 over IP are open.
     pub over_ip: super::IpTransportState,
     /// The packet filters in use, with their counters.

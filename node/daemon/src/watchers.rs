@@ -7,6 +7,7 @@ pub mod fitness_poll;
 pub mod frozen_member_poll;
 mod ipsec_channels;
 mod outage_sessions;
+mod packet_losses;
 pub mod path_mtu_poll_and_warning;
 pub mod protected_addresses;
 mod quota_poll;
@@ -56,6 +57,9 @@ pub fn spawn_watchers(
     tasks.spawn(Task::essential("path-mtu"), common, path_mtu_poll_and_warning::run);
     tasks.spawn(Task::essential("trunks"), common, trunks::run);
     tasks.spawn(Task::essential("ipsec-channels"), node, ipsec_channels::run);
+    tasks.spawn(Task::optional("packet-losses"), &(node.clone(), process.clone()), |(node, process)| {
+        packet_losses::run(node, process)
+    });
     tasks.spawn(Task::optional("config-digests"), common, fitness_poll::send_config_digests);
     tasks.spawn(Task::optional("certificate-expiry"), &node.config, certificate_log::run);
     tasks.spawn(Task::optional("readiness-log"), sources, readiness::log_problems);

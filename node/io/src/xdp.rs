@@ -54,6 +54,7 @@ mod arp_probe;
 mod bpf_link;
 mod bypass_checks;
 mod configured_addresses;
+mod driver_advice;
 pub(crate) mod driver_features;
 pub(crate) mod ethtool;
 mod firewall_watch;
@@ -171,6 +172,7 @@ struct FastPathInner {
     monitor: OnceLock<Option<Mutex<NicMonitor>>>,
     status: Mutex<FastPathStatus>,
     queue_warnings: Mutex<QueueWarnings>,
+    buffer_advice: Mutex<driver_advice::BufferAdvice>,
     hooks: Mutex<Vec<XdpAttachment>>,
     /// See [`XdpRestartState::is_at_work`].
     is_deferred: AtomicBool,
@@ -243,6 +245,7 @@ impl FastPath {
             monitor: OnceLock::new(),
             status: Mutex::default(),
             queue_warnings: Mutex::default(),
+            buffer_advice: Mutex::default(),
             hooks: Mutex::new(succession.hooks),
             is_deferred: succession.is_at_work.into(),
             awaits_deposit: succession.awaits_deposit.into(),
@@ -597,9 +600,11 @@ impl FastPathInner {
             if let Some(status) = follower.poll(&self.active_addresses()?, resets) {
                 self.needs_hooks_held.store(follower.resets_on_detach(), Ordering::Relaxed);
                 *self.hooks.lock() = follower.bpf_links();
-                self.publish(status);
-                let packets = self.state()?.kernel.outcome_counts().of("no_queue");
-                self.queue_warnings.lock().update(follower.queue_advice(), packets, clock::since_boot());
+                let (counted, now) = (self.state()?.kernel.outcome_counts(), clock::since_boot());
+                // Such a driver also fails the ARP test, which would blame the router.
+                let advice = self.buffer_advice.lock().update(&counted, &follower.names(), now);
+                self.publish(FastPathStatus { why: advice.or(status.why), ..status });
+                self.queue_warnings.lock().update(follower.queue_advice(), counted.of("no_queue"), now);
             }
         }
         Some(follower.poll_interval())

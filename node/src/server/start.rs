@@ -282,6 +282,7 @@ impl RunningNode {
             has_tun,
             tun_text,
             host,
+            packet_losses: ArcSwap::default(),
             over_ip,
             finalization,
             filters: ArcSwap::from(filters),

@@ -29,9 +29,7 @@ pub(crate) fn build_status(
     };
     let status = fast.standing();
     let (sessions, counted) = (fast.sessions() as u64, fast.counted());
-    let shards = dataplane.totals();
-    let slow: u64 = shards.iter().map(|shard| shard.uplink + shard.downlink).sum();
-    let percent = percent(counted.up + counted.down, slow);
+    let percent = percent(counted.up + counted.down, slow_packets(dataplane));
     let on = !status.nics.is_empty();
     let noun = if sessions == 1 { "session" } else { "sessions" };
     let mut share = format!("{percent}% of packets, {sessions} {noun}{}", reasons(&counted));
@@ -62,6 +60,17 @@ pub(crate) fn build_status(
     })
 }
 
+/// The packets that the slow path has forwarded.
+pub(crate) fn slow_packets(dataplane: &Dataplane) -> u64 {
+    dataplane.totals().iter().map(|shard| shard.uplink + shard.downlink).sum()
+}
+
+/// The reasons for using the slow path that have occurred, each with its number of packets.
+pub(crate) fn slow_path_outcomes(counted: &XdpPacketCounters) -> impl Iterator<Item = (&'static str, u64)> {
+    let all = OUTCOMES.into_iter().zip(counted.outcomes.iter().copied());
+    all.filter(|(name, packets)| *packets > 0 && !NON_SLOW_PATH_OUTCOMES.contains(name))
+}
+
 /// Returns a warning for each NIC that lacks transmit queues.
 pub(crate) fn warnings(dataplane: &Dataplane) -> Vec<String> {
     match dataplane.fast_path() {
@@ -72,10 +81,8 @@ pub(crate) fn warnings(dataplane: &Dataplane) -> Vec<String> {
 
 /// Formats the most frequent reasons for using the slow path, as a suffix for the status line.
 fn reasons(counted: &XdpPacketCounters) -> String {
-    let all = OUTCOMES.iter().zip(&counted.outcomes);
-    let mut all: Vec<_> =
-        all.filter(|(name, packets)| **packets > 0 && !NON_SLOW_PATH_OUTCOMES.contains(name)).collect();
-    all.sort_by_key(|(_, packets)| Reverse(**packets));
+    let mut all = Vec::from_iter(slow_path_outcomes(counted));
+    all.sort_by_key(|(_, packets)| Reverse(*packets));
     let shown = all.iter().take(REASONS_SHOWN);
     let shown = shown.map(|(name, packets)| format!("{} {packets}", describe_outcome(name)));
     let shown: Vec<_> = shown.collect();

@@ -145,6 +145,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(when(Code::NoIpTransport, process.over_ip.warning(&shared.engine.config.load())))
         .chain(each(Code::TrunkDown, pseudowires::warnings(shared)))
         .chain(each(Code::NicQueues, fast_path::warnings(&shared.dataplane)))
+        .chain(process.packet_losses.load().iter().cloned())
         .chain(each(Code::LineMeasurement, process.quality.warnings()))
         .chain(crate::commands::reload::conditions(shared, &process.reloads))
         .chain(supervision_conditions(process))

@@ -20,7 +20,10 @@ use super::nic_selection::{self, EgressInterface};
 use super::program::{FastPathError, format_error_chain};
 use super::transmit_queues::{self, PerCpuQueues};
 use super::trunks::{self, TrunkBpfMaps, UsableTrunk};
-use super::{ConfiguredAddresses, FastPathConfig, FastPathStatus, arp_probe, bypass_checks, driver_features};
+use super::{
+    ConfiguredAddresses, FastPathConfig, FastPathStatus, arp_probe, bypass_checks, driver_advice,
+    driver_features, ethtool,
+};
 use crate::netlink::{Bond, Link};
 
 /// The time between two polls.
@@ -30,8 +33,6 @@ const FAST_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FAST_POLLS_MAX: u32 = 30;
 /// All egress interfaces are closed after this many consecutive polls without an answer from the kernel.
 const FAILED_POLLS_MAX: u32 = 3;
-/// The largest MTU at which a frame fits into one buffer. Older drivers refuse a program above it.
-const SINGLE_BUFFER_MTU: u32 = 3000;
 
 /// Keeps the XDP program attached to, and enabled on, the right NICs.
 pub(crate) struct NicMonitor {
@@ -65,6 +66,8 @@ struct MonitoredNic {
     trial: NicHealth,
     exits: BTreeSet<EgressInterface>,
     queues: Option<PerCpuQueues>,
+    /// The last ARP test, if it was answered.
+    answered: Option<Vec<arp_probe::ArpRequest>>,
 }
 
 /// A failed attempt to attach the program. It is repeated when these settings change, or after `holdfast reload`.
@@ -165,6 +168,12 @@ impl NicMonitor {
     /// The NICs whose links were reset since the last call.
     pub(crate) fn take_reset(&mut self) -> Vec<String> {
         std::mem::take(&mut self.reset)
+    }
+
+    /// The names of the NICs that have the program.
+    pub(super) fn names(&self) -> Vec<String> {
+        let names = self.nics.keys().filter_map(|index| nix::net::if_::if_indextoname(*index).ok());
+        names.map(|name| name.to_string_lossy().into_owned()).collect()
     }
 
     /// Describes each NIC that cannot transmit for all CPUs.
@@ -343,12 +352,10 @@ impl NicMonitor {
             self.nics.insert(link.index, MonitoredNic { resets, ..MonitoredNic::default() });
             return;
         };
-        if link.mtu > SINGLE_BUFFER_MTU {
-            why += &format!(
-                "; the MTU is {}, and some drivers do not support XDP above {SINGLE_BUFFER_MTU}",
-                link.mtu
-            );
-        }
+        let driver = drivers(link, links).next().unwrap_or_default();
+        why.extend(
+            driver_advice::mtu_limit(&link.name, &driver, link.mtu).map(|advice| format!("; {advice}")),
+        );
         why += "; run \"holdfast reload\" to try again";
         let settings = (link.mtu, link.bond);
         self.refused.insert(link.index, AttachFailure { settings, why });
@@ -439,8 +446,13 @@ impl NicMonitor {
         let mut exits = nic_selection::egress_interfaces(link.index, &around.links);
         if self.listed.is_empty() {
             exits.retain(|exit| nic_selection::shaping(exit.interface, &around.links).is_none());
-            let result = self.probe(link.index, &around.probes(&exits));
+            let requests = around.probes(&exits);
+            // ice frees a test's frames only when its ring is nearly full, and each test pins a page pool until then.
+            let is_known = self.nics[&link.index].answered.as_ref() == Some(&requests)
+                && drivers(link, &around.links).any(|driver| driver == "ice");
+            let result = if is_known { ProbeResult::Answered } else { self.probe(link.index, &requests) };
             let nic = self.nics.get_mut(&link.index).expect("the NIC is attached");
+            nic.answered = matches!(result, ProbeResult::Answered).then_some(requests);
             nic.trial.record_probe(&result, driver_features::sends_redirected(link.index))?;
         }
         match exits.is_empty() {
@@ -500,6 +512,15 @@ impl NicMonitor {
         self.trunks.close(index);
         self.ports.detach(index);
     }
+}
+
+/// The driver of a NIC, or those of a bond's members.
+fn drivers(nic: &Link, links: &[Link]) -> impl Iterator<Item = String> {
+    let members = nic_selection::ingress_interfaces(nic, links);
+    links
+        .iter()
+        .filter(move |link| members.contains(&link.index))
+        .filter_map(|link| ethtool::driver(&link.name))
 }
 
 fn redirect_unsupported_reason(nic: &Link) -> String {

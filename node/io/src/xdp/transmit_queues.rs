@@ -102,7 +102,7 @@ pub(crate) struct QueueWarnings {
 }
 
 impl QueueWarnings {
-    /// `packets` is the counter of the outcome `no_queue`.
+    /// `packets` is the counter of the outcome that the advice explains.
     pub(super) fn update(&mut self, advice: Vec<String>, packets: u64, now: Duration) {
         if std::mem::replace(&mut self.packets, packets) != packets {
             self.until = now + WARNING_TIME;

@@ -92,7 +92,7 @@ pub(crate) const PROBLEMS: &[(Rule, Rule, &str)] = &[
     (Public, Public, "member_unresponsive member_no_route member_disk_full member_unhealthy member_frozen"),
     (Public, Public, "member_no_udp member_disagrees table_version_held failure_timeout drain_undone"),
     (Public, PersonalAddresses, "no_tun vrf_down no_route_to_lacs no_route_to_core not_announced ipsec"),
-    (PersonalAddresses, PersonalAddresses, "host_state"),
+    (PersonalAddresses, PersonalAddresses, "host_state fast_path_missed nic_overflow"),
     (Personal, PersonalText, "trunk_down unknown_names lac_silent lac_loss"),
     (Public, Public, "mass_redial rebalance_incomplete test_account_fails unverified_sessions"),
     (Public, PersonalText, "record_unanswered"),
