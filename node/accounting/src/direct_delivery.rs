@@ -131,7 +131,7 @@ impl AccountingClient for DirectAccountingClient {
     }
 
     fn accounts(&self, group: &str) -> bool {
-        holdfast_aaa::accounting::stored_nas::accounting_server(&self.config.load(), group).is_some()
+        holdfast_aaa::accounting::stored_nas::has_accounting(&self.config.load(), group)
     }
 
     fn interim_interval_s(&self) -> u32 {

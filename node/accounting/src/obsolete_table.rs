@@ -40,7 +40,7 @@ pub fn save_records(config: &Config, table: &Table, since_promotion: Duration) -
         // A group that the file no longer has may have had accounting.
         let is_accounted = |group: &&str| {
             record.sequence != FINAL_STOP
-                || stored_nas::accounting_server(config, group).is_some()
+                || stored_nas::has_accounting(config, group)
                 || config.radius.iter().all(|server| server.group != *group)
         };
         let Some(group) = server_group(&record.session).filter(is_accounted) else { continue };

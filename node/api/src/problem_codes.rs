@@ -80,6 +80,7 @@ codes! {
     RecordsWithoutServer => "records_without_server", "Accounting records wait for a RADIUS group that has no accounting server.";
     RecordsUndelivered => "records_undelivered", "A file has accounting records that could not be delivered.";
     RadiusUnreachable => "radius_unreachable", "A RADIUS server group answers other members, but not the node.";
+    RadiusUnresolved => "radius_unresolved", "The DNS name of a RADIUS server cannot be resolved.";
     RadiusMissing => "radius_missing", "The node's configuration lacks RADIUS servers that the cluster uses.";
     TestAccountFails => "test_account_fails", "A RADIUS server rejects its test account, or does not answer it.";
     UnverifiedSessions => "unverified_sessions", "Subscribers are online without authentication, because RADIUS is or was down.";

@@ -53,7 +53,7 @@ macro_rules! digest_texts {
 pub(crate) use digest_texts;
 
 digest_texts! {
-    bool, u8, u16, u32, u64, usize, NodeId, MemberAddress, LnsAddressOrHostname => |it| it.to_string();
+    bool, u8, u16, u32, u64, usize, NodeId, MemberAddress, LnsAddressOrHostname, crate::RadiusHost => |it| it.to_string();
     IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, IpNet, Ipv4Net, Ipv6Net => |it| it.to_string();
     RangeInclusive<u8>, RangeInclusive<u16> => |it| format!("{}..={}", it.start(), it.end());
     String => |it| quoted(it);

@@ -17,11 +17,12 @@ const STANDARD_PORTS: [(u8, u16); 4] = [(UDP, 1812), (UDP, 1813), (UDP, 3799), (
 impl Config {
     /// The RADIUS and CoA ports of the servers and CoA clients, which subscribers must not reach.
     pub fn closed_ports(&self) -> BTreeSet<ClosedPort> {
-        let hosts = self.radius.iter().map(|server| server.address).chain(self.coa_clients());
+        let hosts = self.radius_addresses().chain(self.coa_clients());
         let standard = hosts.flat_map(|host| STANDARD_PORTS.map(|(protocol, port)| (host, protocol, port)));
         let configured = self.radius.iter().flat_map(|server| {
             let protocol = if server.transport == Transport::Udp { UDP } else { TCP };
-            [server.auth_port, server.acct_port].map(|port| (server.address, protocol, port))
+            let ports = [server.auth_port, server.acct_port];
+ server.addresses.iter().flat_map(move |host| ports.map(|port| (*host, protocol, port)))
         });
         let used = standard.chain(configured).filter(|(.., port)| *port != 0);
         used.map(|(host, protocol, port)| ClosedPort { host: host.to_canonical(), protocol, port }).collect()
@@ -39,7 +40,7 @@ impl Config {
             self.anycast.iter().flat_map(|it| [&it.neighbours, &it.lac_neighbours, &it.core_neighbours]);
         let of_members =
             self.members.iter().flat_map(|it| [&it.neighbours, &it.lac_neighbours, &it.core_neighbours]);
-        (self.radius.iter().map(|server| server.address))
+        self.radius_addresses()
             .chain(self.coa_clients())
             .chain(endpoints.filter_map(|endpoint| Some(endpoint.address()?.ip())))
             .chain(self.pseudowires.iter().filter_map(|wire| wire.peer))

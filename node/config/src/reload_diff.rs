@@ -41,6 +41,9 @@ impl ReloadDiff {
         report.cluster(running, &mut config);
         report.http(running, &mut config);
         report.web(running, &mut config);
+        for name in file.radius_names() {
+            config.set_addresses_of_radius(&name, running.addresses_of_radius(&name));
+        }
         config.members = members(running, file);
         report.applied.extend(member_changes(&running.members, &config.members));
         report.needs_restart.extend(member_changes(&config.members, &file.members));

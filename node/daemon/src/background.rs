@@ -36,6 +36,7 @@ pub fn spawn(tasks: &mut Tasks, members: &Arc<MemberRpc>, coa_sockets: Vec<CoaSo
     tasks.spawn(Task::essential("pseudowire-handover"), shared, pseudowire_failover::hand_over);
     tasks.spawn(Task::optional("finalization"), members, finalization::run_countdown);
     tasks.spawn(Task::optional("drop-samples"), shared, local_diagnosis::sample_drops);
+    tasks.spawn(Task::essential("radius-names"), members.backend(), reload::radius_names::follow);
     tasks.spawn(Task::optional("bird-version"), members.backend(), reload::watch_bird);
     tasks.spawn(Task::optional("first-announcement"), members.backend(), first_announcement::watch);
     tasks.spawn(Task::optional("problem-reports"), members, MemberRpc::keep_reporting);

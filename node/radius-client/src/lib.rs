@@ -28,6 +28,7 @@ use tokio::sync::mpsc;
 use self::connection::RadiusConnection;
 
 mod connection;
+pub mod names;
 mod server_name;
 pub mod tls;
 mod udp;

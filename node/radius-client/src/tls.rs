@@ -37,9 +37,9 @@ pub fn file_errors(node: &Config) -> impl Iterator<Item = (String, String)> {
         let Transport::Tls(files) = &server.transport else {
             return None;
         };
-        let address = (server.address, server.auth_port.max(server.acct_port)).into();
-        let error = config(files, address).err()?;
-        let text = format!("cannot set up TLS for the RADIUS server {}: {error}", server.address);
+        // The address is only the expected name, which does not affect the files.
+        let error = config(files, (std::net::Ipv4Addr::UNSPECIFIED, 0).into()).err()?;
+        let text = format!("cannot set up TLS for the RADIUS server {}: {error}", server.host);
         Some((format!("radius[{index}]"), text))
     })
 }

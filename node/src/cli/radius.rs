@@ -19,7 +19,7 @@ use holdfast_aaa::{LocalUsers, Policies};
 use holdfast_api::frontend::human;
 use holdfast_api::frontend::why_summary::quota;
 use holdfast_cluster::records::SessionRow;
-use holdfast_config::{Config, LocalUse, STANDARD_FILE};
+use holdfast_config::{Config, LocalUse, RadiusHost, STANDARD_FILE};
 use holdfast_io::clock;
 use holdfast_io::netlink::Netlink;
 use holdfast_lns::dialling::endpoint::LnsAddressOrHostname;
@@ -27,6 +27,7 @@ use holdfast_ppp::auth::ms_chap;
 use holdfast_ppp::{AuthRequest, Credential, Secret};
 use holdfast_protocol::TunnelId;
 use holdfast_protocol::iana::UDP_PORT;
+use holdfast_radius_client::names::{LOOKUP_TIMEOUT, Lookups};
 use holdfast_radius_client::{RadiusHandle, RadiusOutcome};
 use holdfast_telemetry::dates::{self, WallTime};
 use holdfast_telemetry::names;
@@ -72,9 +73,9 @@ struct RadiusTestArgs {
     /// Use the RADIUS server groups of this [[lac]] section
     #[arg(long, value_name = "NAME")]
     lac: Option<String>,
-    /// Ask only the [[radius]] server with this address
+    /// Ask only the [[radius]] server with this address or name
     #[arg(long, value_name = "ADDRESS")]
-    server: Option<IpAddr>,
+    server: Option<RadiusHost>,
     /// Send this as Tunnel-Client-Endpoint
     #[arg(long, value_name = "ADDRESS")]
     lac_address: Option<IpAddr>,
@@ -100,7 +101,10 @@ pub(super) fn run(args: &RadiusArgs) -> Result<(), CliError> {
     let RadiusCommand::Test(test) = &args.command;
     let mut config = super::load_config(&args.config)?;
     let name = names::bytes(&test.user);
-    let groups = &match test.server {
+    let lookups = Lookups::of(&config, LOOKUP_TIMEOUT);
+    lookups.apply(&mut config);
+    lookups.errors().for_each(|(_, text)| output::print_stderr(text));
+    let groups = &match &test.server {
         Some(address) => keep_only_server(&mut config, address)?,
         None => groups(&config, test, &name)?.to_vec(),
     };
@@ -171,8 +175,11 @@ struct RadiusTestOutput<'a> {
 }
 
 /// Removes all other servers, and returns the groups of this one.
-fn keep_only_server(config: &mut Config, address: IpAddr) -> Result<Vec<String>, CliError> {
-    config.radius.retain(|server| server.address == address && server.auth_port != 0);
+fn keep_only_server(config: &mut Config, address: &RadiusHost) -> Result<Vec<String>, CliError> {
+    for server in config.radius.iter_mut().filter(|server| server.host != *address) {
+        server.addresses.retain(|it| RadiusHost::Address(*it) == *address);
+    }
+    config.radius.retain(|server| !server.addresses.is_empty() && server.auth_port != 0);
     match config.radius.is_empty() {
         true => {
             Err(CliError::Usage(format!("no [[radius]] server for authentication has the address {address}")))

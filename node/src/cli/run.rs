@@ -13,6 +13,7 @@ use holdfast_io::anycast::parent_process::{self, ParentError};
 use holdfast_io::process::host;
 use holdfast_members::peers::credentials;
 use holdfast_telemetry::logging;
+use holdfast_radius_client::names::{Lookups, SHORT_TIMEOUT};
 use nix::sys::resource::{Resource, setrlimit};
 
 use super::setup::check;
@@ -79,6 +80,7 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
     }
     let log = logging::init(&config.log.level, config.log.format)
         .map_err(|error| CliError::Failure(error.to_string()))?;
+    Lookups::of(&config, SHORT_TIMEOUT).apply(&mut config);
     let code =
         server::run(config, source, log, parent).map_err(|error| CliError::Failure(error.to_string()))?;
     promotion::restart_if_due().map_err(CliError::Failure)?;

@@ -18,10 +18,10 @@ pub fn configured(config: &Config, source_for: impl Fn(IpAddr) -> Option<IpAddr>
     nas.ipv6 = identity.ipv6.map(|address| octets(address.into())).unwrap_or_default();
     nas.tunnel_links = config.aaa.tunnel_links;
     for server in &config.radius {
-        let is_substituted = if server.address.is_ipv4() { nas.ipv4.is_empty() } else { nas.ipv6.is_empty() };
+        let Some(to) = accounting_server(config, &server.group).filter(|to| server.addresses.contains(to)) else { continue };
+        let is_substituted = if to.is_ipv4() { nas.ipv4.is_empty() } else { nas.ipv6.is_empty() };
         if is_substituted
-            && accounting_server(config, &server.group) == Some(server.address)
-            && let Some(address) = source_for(server.address)
+            && let Some(address) = source_for(to)
         {
             // Any member must be able to repeat what the server has seen, also behind NAT.
             if config.cluster.is_some() {
@@ -68,10 +68,15 @@ pub fn identity_for(
     identity
 }
 
-/// Returns the address of the preferred accounting server of a group, or `None` if the group has no accounting.
-pub fn accounting_server(config: &Config, group: &str) -> Option<IpAddr> {
+/// Whether the group has a server for accounting, even one whose name has no address now.
+pub fn has_accounting(config: &Config, group: &str) -> bool {
+    config.radius.iter().any(|server| server.acct_port != 0 && server.group == group)
+}
+
+/// Returns the address of the preferred accounting server of a group.
+fn accounting_server(config: &Config, group: &str) -> Option<IpAddr> {
     let servers = config.radius.iter().filter(|server| server.acct_port != 0 && server.group == group);
-    servers.min_by_key(|server| server.priority).map(|server| server.address)
+    servers.filter_map(|server| Some((server.priority, *server.addresses.first()?))).min_by_key(|it| it.0).map(|it| it.1)
 }
 
 fn address<const N: usize, A: From<[u8; N]>>(octets: &[u8]) -> Option<A> {

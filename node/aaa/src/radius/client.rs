@@ -90,7 +90,7 @@ pub enum SubmitError {
     #[error("{EXCHANGES_MAX} RADIUS requests are already in progress")]
     TooMany,
     /// The server groups have no server for this purpose.
-    #[error("no RADIUS server is configured for this request")]
+    #[error("no RADIUS server is configured for this request, or its name has no address")]
     NoServer,
     /// The attributes do not fit into a packet.
     #[error(transparent)]

@@ -14,7 +14,7 @@ impl Config {
     /// Returns the groups of the RADIUS server at the address of a CoA client, if all of them are foreign. The client
     /// may then change only their sessions.
     pub fn groups_of_foreign_client(&self, client: IpAddr) -> Option<Vec<String>> {
-        let servers = self.radius.iter().filter(|server| server.address == client.to_canonical());
+        let servers = self.radius.iter().filter(|server| server.addresses.contains(&client.to_canonical()));
         let groups = Vec::from_iter(servers.map(|server| server.group.clone()));
         (!groups.is_empty() && groups.iter().all(|group| self.is_foreign_group(group))).then_some(groups)
     }

@@ -130,7 +130,7 @@ impl<'c> ServerGroup<'c> {
     /// This group and those with which it shares an authentication server, and therefore its accounts.
     fn with_same_accounts(self) -> impl Iterator<Item = Self> {
         let servers = self.config.radius.iter().filter(|server| server.auth_port != 0);
-        let endpoint = |server: &RadiusConfig| (server.address, server.auth_port);
+        let endpoint = |server: &RadiusConfig| (server.host.clone(), server.auth_port);
         let own = Vec::from_iter(servers.clone().filter(|server| server.group == self.name).map(endpoint));
         let shared = servers.filter(move |server| own.contains(&endpoint(server)));
         shared.map(move |server| Self::new(self.config, &server.group))

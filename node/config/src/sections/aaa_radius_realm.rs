@@ -9,7 +9,7 @@ use super::rate_and_ignored_attributes::AttributeSettings;
 use crate::keys::{choices, combined, duration, list, name, no_key, number, secret, section, value};
 use crate::load::read::{MISSING, Reader, Section};
 use crate::values::duration::{self, HOUR, SECOND};
-use crate::{Config, LacConfig, Secret};
+use crate::{Config, LacConfig, RadiusHost, Secret};
 
 /// The group of a server without `group`.
 pub(crate) const DEFAULT_GROUP: &str = "default";
@@ -93,8 +93,11 @@ section! {
         /// The server group that this server belongs to. `[aaa]`, `[[realm]]` and `[[lac]]` select groups by
         /// name.
         group: String = name::<64>().example("gold").default(DEFAULT_GROUP).public(),
-        /// IPv4 or IPv6 address of the RADIUS server.
-        address: IpAddr = value().example("10.0.0.6").required_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)).public(),
+        /// IPv4 or IPv6 address of the RADIUS server, or its [DNS name](radius.md#dns-names).
+        host: RadiusHost = value().named("address").example("10.0.0.6").example("radius.isp.example")
+            .required_or(RadiusHost::Address(Ipv4Addr::UNSPECIFIED.into())).public(),
+        /// The address of `host`, or those of its last successful lookup, which may be none.
+        addresses: Vec<IpAddr> = no_key(),
         /// Port for authentication. With 0, the server is not used for authentication.
         auth_port: u16 = number(0..=u16::MAX).unset("1812, or 2083 with TLS", 1812).public(),
         /// Port for accounting. With 0, the server is not used for accounting.
@@ -171,7 +174,7 @@ section! {
             .withheld().per_node(),
         /// For RadSec: the name that the server's certificate must contain.
         server_name: Option<String> = name::<253>().example("radius.example")
-            .optional("the server's address").public(),
+            .optional("the value of `address`").public(),
     }
 }
 
@@ -249,7 +252,14 @@ pub(crate) fn server_rules(server: &mut RadiusConfig, s: &Section<'_>, position:
     if auth_port == 0 && acct_port == 0 {
         s.add_error("auth_port", "auth_port and acct_port are both 0, so the server would never be used");
     }
-    server.label = format!("{} {} {auth_port} {acct_port}", server.group, server.address);
+    server.label = format!("{} {} {auth_port} {acct_port}", server.group, server.host);
+    match (&server.host, &mut server.transport) {
+        (RadiusHost::Address(address), _) => server.addresses = vec![*address],
+        (RadiusHost::Name(name), Transport::Tls(tls)) => {
+            tls.server_name.get_or_insert_with(|| name.trim_end_matches('.').to_owned());
+        }
+        (RadiusHost::Name(_), Transport::Udp) => {}
+    }
 }
 
 /// Builds the transport. TLS requires the settings `ca`, `certificate` and `key`, and UDP rejects all TLS
@@ -292,6 +302,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
             reader.mistake(&format!("{key}[{position}]"), text);
         }
     }
+    crate::radius_host::check(config, reader);
     let mut labels = HashSet::new();
     for (index, server) in config.radius.iter().enumerate() {
         if !labels.insert(&server.label) {
@@ -400,7 +411,7 @@ mod tests {
     fn invalid_radius_settings_are_reported() {
         let text = format!(
             "{BASE}[aaa]\nlocal = \"sometimes\"\nradius = [\"nobody\"]\npatience = \"1s\"\n\
-             [[radius]]\naddress = \"radius.example\"\nsecret = \"\"\nstatus_server = \"2s\"\nca = \"/ca\"\ntries = 0\n\
+             [[radius]]\naddress = \"10.0.0.256\"\nsecret = \"\"\nstatus_server = \"2s\"\nca = \"/ca\"\ntries = 0\n\
              [[radius]]\naddress = \"10.0.0.1\"\nsecret = \"s\"\ntransport = \"tls\"\nrequire_message_authenticator = \"maybe\"\n\
              [[radius]]\naddress = \"10.0.0.1\"\nsecret = \"s\"\nauth_port = 2083\nacct_port = 2083\n\
              [[radius]]\naddress = \"10.0.0.3\"\nsecret = \"s\"\nauth_port = 0\nacct_port = 0\n\

@@ -128,10 +128,10 @@ fn server_error(config: &Config, lac: &LacConfig) -> Option<String> {
         return Some("has no effect, because no realm of unverified_realms uses RADIUS".to_owned());
     }
     let mut servers = config.radius.iter().filter(|it| it.auth_port != 0 && groups.contains(&it.group));
-    let RadiusConfig { address, group, .. } = servers.find(|server| server.test_user.is_none())?;
+    let RadiusConfig { host, group, .. } = servers.find(|server| server.test_user.is_none())?;
     Some(format!(
         "needs a test account on every server of these realms; set test_user and test_password in the [[radius]] \
-         {address} of the group {group:?}"
+         {host} of the group {group:?}"
     ))
 }
 

@@ -48,7 +48,7 @@ fn peers(config: &Config) -> impl Iterator<Item = (IpNet, &'static str)> {
     let endpoints = endpoints.filter_map(|endpoint| Some(endpoint.address()?.ip()));
     let endpoints = endpoints.chain(config.pseudowires.iter().filter_map(|wire| wire.peer));
     let lacs = config.lacs.iter().filter(|lac| lac.allowed).flat_map(|lac| &lac.addresses);
-    (config.radius.iter().map(|server| (server.address.into(), "the RADIUS server")))
+    (config.radius_addresses().map(|address| (address.into(), "the RADIUS server")))
         .chain(dns.map(|address| (address.into(), "the DNS server")))
         .chain(endpoints.map(|address| (address.into(), "the tunnel endpoint")))
         .chain(lacs.map(|net| (*net, "the LAC")))

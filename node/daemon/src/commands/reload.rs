@@ -5,6 +5,7 @@ mod all_members;
 mod conflicts;
 mod pending;
 mod plan;
+pub(crate) mod radius_names;
 mod rates;
 mod session_effects;
 mod tunnel_effects;

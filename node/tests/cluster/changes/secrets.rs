@@ -37,6 +37,23 @@ fn open_tunnel_keeps_the_previous_secret_across_a_restart() {
 }
 
 #[test]
+fn server_can_be_given_by_name() {
+    let mut node = OneNode::start(|_| String::new());
+    let local = std::net::ToSocketAddrs::to_socket_addrs(&("localhost", 0)).unwrap().next().unwrap().ip();
+    let named = MockRadius::start(&local.to_string());
+    node.edit(
+        &format!("'{}'\nauth_port = {}", node.cluster.address(0), node._radius.access.port()),
+        &format!("'localhost'\nauth_port = {}", named.access.port()),
+    );
+    node.expect("radius test ada --server localhost", true, "Access-Accept");
+    node.expect("reload", true, "localhost");
+    node.dial().unwrap();
+    node.restart();
+    node.dial().unwrap();
+    assert!(named.requested_users().ends_with(&[b"user-1".to_vec(), b"user-2".to_vec()]));
+}
+
+#[test]
 fn logins_use_the_other_server_while_one_gets_a_new_secret() {
     let mut second = None;
     let mut node = OneNode::start(|cluster| {

@@ -65,7 +65,7 @@ impl AuthOrAccounting {
 }
 
 impl Settings {
-    /// Creates one endpoint for each authentication and accounting port of the configured servers.
+    /// Creates one endpoint for each address and port of the configured servers.
     pub fn of(config: &Config) -> Self {
         let endpoints = config.radius.iter().flat_map(|server| {
             let ports = [
@@ -73,18 +73,20 @@ impl Settings {
                 (AuthOrAccounting::Accounting, server.acct_port),
             ];
             let used = ports.into_iter().filter(|(_, port)| *port != 0);
-            used.map(|(purpose, port)| EndpointSettings::new(server, purpose, port))
+            used.flat_map(move |(purpose, port)| {
+                server.addresses.iter().map(move |host| EndpointSettings::new(server, purpose, (*host, port).into()))
+            })
         });
         Self { nas: NasIdentity::of(config), endpoints: endpoints.collect() }
     }
 }
 
 impl EndpointSettings {
-    fn new(server: &RadiusConfig, purpose: AuthOrAccounting, port: u16) -> Self {
+    fn new(server: &RadiusConfig, purpose: AuthOrAccounting, address: SocketAddr) -> Self {
         Self {
             group: server.group.clone(),
             purpose,
-            address: SocketAddr::new(server.address, port),
+            address,
             secret: server.secret.clone(),
             priority: server.priority,
             message_authenticator: server.require_message_authenticator,

@@ -1,7 +1,6 @@
 //! Logs in with each server's test account. Unlike the other [checks](super::reachability_checks), this needs the
 //! server's database. Unlike a subscriber's login, it waits in no queue and always deserves an answer.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdfast_config::RadiusConfig;
@@ -154,10 +153,11 @@ impl Client {
     pub fn send_test_logins(&mut self, now: Duration, random: Random<'_>, servers: &[RadiusConfig]) {
         let mut due = Vec::new();
         for (id, endpoint) in &mut self.endpoints {
-            let own = (AuthOrAccounting::Access == endpoint.settings.purpose)
-                .then_some((&endpoint.settings.group, endpoint.settings.address));
-            let server =
-                servers.iter().find(|it| own == Some((&it.group, SocketAddr::new(it.address, it.auth_port))));
+            let own = &endpoint.settings;
+            let server = servers.iter().find(|it| {
+                (own.purpose, &own.group, own.address.port()) == (AuthOrAccounting::Access, &it.group, it.auth_port)
+                    && it.addresses.contains(&own.address.ip())
+            });
             match server.and_then(|it| it.test_user.as_ref().zip(it.test_password.as_ref())) {
                 Some((user, password)) if endpoint.tests.get_or_insert_default().is_due(now) => {
                     endpoint.give_up_test();

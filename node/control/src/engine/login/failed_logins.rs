@@ -75,7 +75,7 @@ pub(crate) fn note_answer(
     if config.accounting.stop_failed_logins.unwrap_or(true)
         && let RadiusOutcome::Reply { group, octets, .. } = &answered.answer
         && Packet::parse(octets).is_ok_and(|reply| reply.code() == Code::ACCESS_ACCEPT)
-        && stored_nas::accounting_server(&config, group).is_some()
+        && stored_nas::has_accounting(&config, group)
         && let Some(tunnel) = directory.tunnel(ids.0)
     {
         let login = AcceptedLogin {

@@ -24,6 +24,8 @@ const BIRD_POLL_INTERVAL: Duration = Duration::from_secs(2);
 pub struct ReloadState {
     /// A plan holds only for the configuration that it was compared with.
     pub(super) in_progress: tokio::sync::Mutex<()>,
+    /// The RADIUS servers whose last lookup has failed.
+    pub(super) unresolved: Mutex<Vec<Condition>>,
     known: Mutex<Known>,
 }
 
@@ -84,7 +86,7 @@ pub(crate) fn conditions(shared: &NodeHandles, state: &ReloadState) -> Vec<Condi
             human::count(orphans.len() as u64, "open tunnel")
         ))
     });
-    [restart, bird, orphans].into_iter().flatten().collect()
+    [restart, bird, orphans].into_iter().flatten().chain(state.unresolved.lock().clone()).collect()
 }
 
 /// Asks BIRD which generated configuration it runs. Spawn it as a task.

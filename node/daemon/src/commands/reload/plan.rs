@@ -8,6 +8,7 @@ use holdfast_config::{Config, ReloadDiff};
 use holdfast_io::anycast::bird_config;
 use holdfast_io::{tasks, xdp};
 use holdfast_members::peers::credentials;
+use holdfast_radius_client::names::{Lookups, SHORT_TIMEOUT};
 use holdfast_radius_client::tls;
 
 use super::{Fingerprint, conflicts, session_effects, tunnel_effects};
@@ -54,7 +55,7 @@ impl Plan {
     /// Blocks for a scan of all sessions.
     fn new(backend: &NodeBackend, file: &Config) -> Self {
         let (shared, running) = (&backend.shared, backend.shared.config.load_full());
-        let ReloadDiff { config, applied, mut needs_restart } = ReloadDiff::between(&running, file);
+        let ReloadDiff { mut config, applied, mut needs_restart } = ReloadDiff::between(&running, file);
         let capacity = shared.dataplane.fast().map(|fast| fast.capacity());
         if let Some(capacity) = capacity.filter(|capacity| *capacity < xdp::capacity(&config)) {
             needs_restart.push(format!(
@@ -65,6 +66,11 @@ impl Plan {
         let (mut errors, mut effects) = (conflicts::find(shared, &config), Vec::new());
         let of_tunnels = tunnel_effects::find(backend, &running, &config);
         let of_sessions = (!applied.is_empty()).then(|| session_effects::find(shared, &running, &config));
+        let lookups = Lookups::of(&config, SHORT_TIMEOUT);
+        lookups.apply(&mut config);
+        // A mistyped name must not replace a server that works.
+        let new_errors = lookups.errors().filter(|(name, _)| !running.radius_names().contains(*name));
+        errors.extend(new_errors.map(|(_, text)| format!("{text}; correct its address, or add the name to the DNS")));
         for finding in of_tunnels.into_iter().chain(of_sessions.unwrap_or_default()) {
             match finding {
                 Finding::Conflict(text) => errors.push(text),

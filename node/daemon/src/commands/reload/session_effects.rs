@@ -197,7 +197,7 @@ impl Comparison<'_> {
         let Some(group) = holdfast_aaa::accounting::server_group(row) else {
             return;
         };
-        let has_server = |config| stored_nas::accounting_server(config, group).is_some();
+        let has_server = |config| stored_nas::has_accounting(config, group);
         if has_server(self.old) && !has_server(self.new) {
             self.note(
                 format_args!("radius group {group}"),

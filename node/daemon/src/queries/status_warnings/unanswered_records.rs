@@ -9,7 +9,7 @@ use holdfast_control::actors::context::NodeHandles;
 
 pub(super) fn conditions(shared: &NodeHandles) -> Vec<Condition> {
     let (delivery, config) = (&shared.table.published().accounting.delivery, shared.config.load());
-    let has_server = |group: &str| stored_nas::accounting_server(&config, group).is_some();
+    let has_server = |group: &str| stored_nas::has_accounting(&config, group);
     let ignored = delivery.unanswered_records().into_iter().filter(|records| has_server(&records.group));
     let without_server = delivery.stalled_groups().into_iter().filter(|group| !has_server(group)).map(|group| {
         let text = format!(

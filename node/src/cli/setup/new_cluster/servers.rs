@@ -15,7 +15,7 @@ const FREERADIUS_HEADER: &str = "\
 ";
 
 /// Each server has its own secret, so that they can be changed one at a time.
-pub(super) fn secret_file(server: IpAddr) -> String {
+pub(super) fn secret_file(server: impl ToString) -> String {
     format!("radius-{}.secret", label(server))
 }
 
@@ -24,7 +24,7 @@ pub(super) fn settings(config: &Config, secrets: &Files) -> Files {
         Vec::from_iter(config.members.iter().filter_map(|it| Some((name_of(it), it.address.ip()?))));
     let mut files = Files::new();
     for server in &config.radius {
-        let Some(secret) = secrets.get(&secret_file(server.address)) else { continue };
+        let Some(secret) = secrets.get(&secret_file(&server.host)) else { continue };
         let secret = String::from_utf8_lossy(secret).trim_end().replace('\\', r"\\").replace('\'', r"\'");
         let client = |(name, address): &(String, IpAddr)| {
             format!(
@@ -32,7 +32,7 @@ pub(super) fn settings(config: &Config, secrets: &Files) -> Files {
             )
         };
         let text = FREERADIUS_HEADER.to_owned() + &String::from_iter(members.iter().map(client));
-        files.insert(format!("freeradius-{}.conf", label(server.address)), text.into());
+        files.insert(format!("freeradius-{}.conf", label(&server.host)), text.into());
     }
     let targets =
         Vec::from_iter(members.iter().map(|(_, address)| SocketAddr::new(*address, http::PORT).to_string()));
@@ -46,6 +46,6 @@ pub(super) fn settings(config: &Config, secrets: &Files) -> Files {
 }
 
 /// `scp` would take the text before a colon for a host.
-fn label(server: IpAddr) -> String {
+fn label(server: impl ToString) -> String {
     server.to_string().replace(':', "_")
 }

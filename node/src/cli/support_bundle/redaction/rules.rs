@@ -88,6 +88,7 @@ pub(crate) const PROBLEMS: &[(Rule, Rule, &str)] = &[
     (Public, Public, "riding_through no_ride_through counters_missing stalling hung table_failed nic_queues"),
     (Public, Public, "no_ip_transport line_measurement unsupervised unwatched undecodable_rows task_failed"),
     (Public, Public, "certificate_expires certificate_revoked radius_down radius_unreachable radius_missing"),
+    (Public, Public, "radius_unresolved"),
     (Public, Public, "filter_missing pool_nearly_full member_not_added member_not_voter member_not_configured"),
     (Public, Public, "member_unresponsive member_no_route member_disk_full member_unhealthy member_frozen"),
     (Public, Public, "member_no_udp member_disagrees table_version_held failure_timeout drain_undone"),
