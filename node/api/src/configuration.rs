@@ -17,6 +17,8 @@ pub enum ConfigOperation {
     ApplyRates,
     /// Tests the surroundings of all members. Answered by [`super::Reply::Verified`].
     Verify,
+    /// Like [`Self::Verify`], but tests the pools against these hosts instead of the DNS servers.
+    VerifyWith(Vec<std::net::IpAddr>),
 }
 
 /// The scope of a reload.

@@ -22,7 +22,7 @@ impl Config {
         let configured = self.radius.iter().flat_map(|server| {
             let protocol = if server.transport == Transport::Udp { UDP } else { TCP };
             let ports = [server.auth_port, server.acct_port];
- server.addresses.iter().flat_map(move |host| ports.map(|port| (*host, protocol, port)))
+            server.addresses.iter().flat_map(move |host| ports.map(|port| (*host, protocol, port)))
         });
         let used = standard.chain(configured).filter(|(.., port)| *port != 0);
         used.map(|(host, protocol, port)| ClosedPort { host: host.to_canonical(), protocol, port }).collect()

@@ -35,7 +35,9 @@ impl FromStr for RadiusHost {
         match text.parse() {
             Ok(address) => Ok(Self::Address(address)),
             Err(_) if is_host_name(text) => Ok(Self::Name(text.to_ascii_lowercase().into())),
-            Err(_) => Err(format!("must be an IPv4 or IPv6 address or a DNS name, without a port, not \"{text}\"")),
+            Err(_) => {
+                Err(format!("must be an IPv4 or IPv6 address or a DNS name, without a port, not \"{text}\""))
+            }
         }
     }
 }
@@ -68,7 +70,10 @@ impl Config {
 
     /// The addresses that a server's name had at its last successful lookup.
     pub fn addresses_of_radius(&self, name: &Arc<str>) -> &[IpAddr] {
-        self.radius.iter().find(|server| server.host.name() == Some(name)).map_or(&[], |server| &server.addresses)
+        self.radius
+            .iter()
+            .find(|server| server.host.name() == Some(name))
+            .map_or(&[], |server| &server.addresses)
     }
 
     pub fn set_addresses_of_radius(&mut self, name: &Arc<str>, addresses: &[IpAddr]) {
@@ -80,7 +85,8 @@ impl Config {
 
 /// A reseller's CoA client is recognized by its server's address, so its DNS must not be able to change that.
 pub(crate) fn check(config: &Config, reader: &Reader) {
-    for (index, server) in config.radius.iter().enumerate().filter(|(_, server)| server.host.name().is_some()) {
+    for (index, server) in config.radius.iter().enumerate().filter(|(_, server)| server.host.name().is_some())
+    {
         if config.is_foreign_group(&server.group) && !config.coa.policy.clients.is_empty() {
             let text = "must be an IP address, because it limits the CoA client at that address to the sessions of this \
                         group; if the server is your own, list its group in [aaa] radius";
@@ -109,7 +115,9 @@ mod tests {
 
     #[test]
     fn certificate_must_have_the_name() {
-        let config = test_config::with(&format!("{NAMED}transport = 'tls'\nca = '/a'\ncertificate = '/c'\nkey = '/k'\n"));
+        let config = test_config::with(&format!(
+            "{NAMED}transport = 'tls'\nca = '/a'\ncertificate = '/c'\nkey = '/k'\n"
+        ));
         let Transport::Tls(tls) = &config.radius[0].transport else { panic!("not TLS") };
         assert_eq!(tls.server_name.as_deref(), Some("radius.isp.example"));
     }

@@ -497,15 +497,16 @@ impl NodeBackend {
     }
 
     async fn configuration(&self, operation: ConfigOperation) -> Result<Reply, ApiError> {
+        let verified =
+            async |hosts| Ok(Reply::Verified { checks: crate::verify::cluster(self, hosts).await? });
         match operation {
             ConfigOperation::CheckFile(path) => reload::check_file(self, path).await.map(Reply::FileChecked),
             ConfigOperation::Reload(options) => {
                 reload::reload_members(self, options).await.map(Reply::ReloadedMembers)
             }
             ConfigOperation::ApplyRates => reload::apply_rates(self).await.map(Reply::RatesApplied),
-            ConfigOperation::Verify => {
-                crate::verify::cluster(self).await.map(|checks| Reply::Verified { checks })
-            }
+            ConfigOperation::Verify => verified(Vec::new()).await,
+            ConfigOperation::VerifyWith(hosts) => verified(hosts).await,
         }
     }
 

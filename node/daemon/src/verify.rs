@@ -1,10 +1,11 @@
-//! `holdfast verify`: tests the routers, RADIUS servers, MTU and clock of every member.
+//! `holdfast verify`: tests the routers, pools, RADIUS servers, MTU, fast path and clock of every member.
 
 mod bgp;
 mod mtu;
+mod pools;
 mod radius;
 
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use holdfast_api::VerifyResult::{Failed, Passed, Untested};
@@ -13,9 +14,11 @@ use holdfast_api::{ApiError, VerifiedItem};
 use holdfast_cluster::NodeId;
 use holdfast_config::{Config, MemberConfig};
 use holdfast_io::{clock, tasks};
+use holdfast_radius_client::RadiusHandle;
 
 use crate::NodeBackend;
 use crate::cluster::member_rpc::MemberRequest;
+use crate::queries::fast_path;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Accounting records and CoA requests have timestamps in whole seconds.
@@ -25,7 +28,7 @@ const CLOCK_SKEW_MAX: Duration = Duration::from_secs(2);
 const UNTESTED: [(&str, &str); 4] = [
     (
         "routers",
-        "whether they accept the announced routes and use all nodes as next hops, and whether the carrier and the core route to them",
+        "whether they use all nodes as next hops, and whether the carrier routes to the anycast address",
     ),
     ("lacs", "the tunnel secret, and the MTU beyond your router; use \"holdfast call\" from a LAC's network"),
     ("logins", "a real account, its bills, and CoA; use \"holdfast radius test USER\""),
@@ -34,16 +37,15 @@ const UNTESTED: [(&str, &str); 4] = [
 
 /// Runs the checks of one host, which need no daemon. It tries the cluster port of each member that is not `connected`.
 /// Blocks for several seconds.
-pub fn host(config: &Config, connected: &[NodeId]) -> Vec<VerifiedItem> {
+pub fn host(config: &Config, connected: &[NodeId], radius: Option<&RadiusHandle>) -> Vec<VerifiedItem> {
     std::thread::scope(|scope| {
         let others = config.members.iter().filter(|member| member.id != config.node.id);
         let mut checks = Vec::from_iter(
             others.map(|it| scope.spawn(|| vec![cluster_port(it, connected.contains(&it.id))])),
         );
         if !config.is_witness() {
-            checks.extend(
-                [bgp::check, mtu::check, radius::check].map(|check| scope.spawn(move || check(config))),
-            );
+            checks.extend([bgp::check, mtu::check].map(|check| scope.spawn(move || check(config))));
+            checks.push(scope.spawn(move || radius::check(config, radius)));
         }
         let panicked =
             |_| vec![Failed.of("verify", "a check has failed with an internal error; see the log")];
@@ -52,15 +54,32 @@ pub fn host(config: &Config, connected: &[NodeId]) -> Vec<VerifiedItem> {
     })
 }
 
-pub(crate) async fn member(backend: &NodeBackend) -> Vec<VerifiedItem> {
-    let (config, members) = (backend.shared.config.load_full(), &backend.shared.members);
-    let peers =
-        members.iter().flat_map(|it| it.peers().connected().into_iter().filter(|node| it.is_alive(*node)));
-    let connected = Vec::from_iter(peers);
-    tasks::blocking(move || host(&config, &connected)).await
+/// The other members that are connected and alive.
+fn running_members(backend: &NodeBackend) -> Vec<NodeId> {
+    let members = backend.shared.members.iter();
+    members.flat_map(|it| it.peers().connected().into_iter().filter(|node| it.is_alive(*node))).collect()
 }
 
-pub(crate) async fn cluster(backend: &NodeBackend) -> Result<Vec<VerifiedItem>, ApiError> {
+pub(crate) async fn member(backend: &NodeBackend, hosts: &[IpAddr]) -> Result<Vec<VerifiedItem>, ApiError> {
+    let (shared, connected) = (backend.shared.clone(), running_members(backend));
+    let node = shared.config.load().node.id.get();
+    let fast_path = match fast_path::build_status(&shared.dataplane, None) {
+        Some(it) if it.on => {
+            Passed.of("fast-path", format!("runs on {}: {}", it.interfaces.join(", "), it.text))
+        }
+        Some(it) => Untested.of("fast-path", it.text),
+        None => Untested.of("fast-path", "is not enabled"),
+    };
+    let fast_path = (!shared.config.load().is_witness()).then_some(fast_path);
+    let of_host = tasks::blocking(move || host(&shared.config.load_full(), &connected, Some(&shared.radius)));
+    let (of_host, pools) = tokio::join!(of_host, pools::check(backend, hosts));
+    Ok(of_host.into_iter().chain(pools?).chain(fast_path).map(|item| VerifiedItem { node, ..item }).collect())
+}
+
+pub(crate) async fn cluster(
+    backend: &NodeBackend,
+    hosts: Vec<IpAddr>,
+) -> Result<Vec<VerifiedItem>, ApiError> {
     let (rpc, config) = (backend.member_rpc()?, backend.shared.config.load_full());
     let (mut items, mut answering) = (Vec::new(), vec![config.node.id]);
     let others =
@@ -80,8 +99,8 @@ pub(crate) async fn cluster(backend: &NodeBackend) -> Result<Vec<VerifiedItem>, 
             .map_or_else(|_| absent(), |theirs| compare_clocks(config.node.id, [before, theirs, after]));
         items.push(VerifiedItem { node: node.get(), ..item });
     }
-    for (node, answer) in rpc.ask_each(answering.into_iter().map(|node| (node, MemberRequest::Verify))).await
-    {
+    let request = if hosts.is_empty() { MemberRequest::Verify } else { MemberRequest::VerifyWith(hosts) };
+    for (node, answer) in rpc.ask_each(answering.into_iter().map(|node| (node, request.clone()))).await {
         items.extend(answer.unwrap_or_else(|_| vec![VerifiedItem { node: node.get(), ..absent() }]));
     }
     let problems = backend.current_problems().await?;

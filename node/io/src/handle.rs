@@ -23,6 +23,7 @@ use super::inter_node::{self, InterNodeTransport, TlsPacketSink};
 use super::mailbox::{self, Mailbox, MailboxSender, OutgoingMessage};
 use super::packet_capture::PacketCapture;
 use super::packet_loop::PacketThreadResources;
+use super::pool_probe::PoolProbes;
 use super::process::thread_progress::{ProgressProxy, ThreadProgressRegistry};
 use super::shared_table::SharedTable;
 use super::socket::SocketGroup;
@@ -87,6 +88,7 @@ struct SharedDataplaneState {
     synced_until_ms: Arc<AtomicU64>,
     refused: AtomicU64,
     capture: Arc<PacketCapture>,
+    pool_probes: Arc<PoolProbes>,
     rate_samples: Option<Arc<RateSamples>>,
     trunks: Arc<SharedTrunkState>,
     addresses: Vec<SocketAddr>,
@@ -148,7 +150,9 @@ impl Dataplane {
         let (has_tun, has_backlog) = (tun.is_some(), sockets.is_adopted);
         let accepted = tun.as_ref().map(Tun::accepted).unwrap_or_default();
         let mut queues: Vec<_> =
-            tun.map(Tun::into_queues).unwrap_or_default().into_iter().map(Some).collect();
+            tun.map(Tun::into_queues).unwrap_or_default().into_iter().map(Arc::new).map(Some).collect();
+        let pool_probes =
+            Arc::new(PoolProbes::new(queues.iter().flatten().next().map(Arc::downgrade).unwrap_or_default()));
         assert!(!has_tun || queues.len() == shards, "one TUN queue per shard");
         queues.resize_with(shards, || None);
         let stop = Arc::new(AtomicBool::new(false));
@@ -190,6 +194,7 @@ impl Dataplane {
                 synced_until_ms: Arc::clone(&synced_until_ms),
                 accepted,
                 capture: Arc::clone(&capture),
+                pool_probes: Arc::clone(&pool_probes),
                 rate_samples: rate_samples.clone(),
                 trunks: Arc::clone(&trunks),
                 table: table.reader(index),
@@ -209,6 +214,7 @@ impl Dataplane {
             synced_until_ms,
             refused: AtomicU64::new(0),
             capture,
+            pool_probes,
             rate_samples,
             trunks,
             addresses,
@@ -220,6 +226,10 @@ impl Dataplane {
         inner.spawn_idle_watch(watch, ready.iter().filter_map(|shard| shard.sleeper.clone()).collect())?;
         ready.into_iter().try_for_each(|shard| inner.spawn(shard))?;
         Ok(Self { inner: Arc::new(inner) })
+    }
+
+    pub fn pool_probes(&self) -> &PoolProbes {
+        &self.inner.pool_probes
     }
 
     /// Starts the fast path. If that fails, the packet threads forward everything. Must be called before the

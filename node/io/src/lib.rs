@@ -43,6 +43,7 @@ pub mod packet_capture;
 mod packet_loop;
 pub mod path_mtu_query;
 mod poller;
+pub mod pool_probe;
 pub mod process;
 pub mod resolver;
 #[cfg(test)]

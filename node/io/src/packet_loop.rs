@@ -86,7 +86,7 @@ mod vrfs;
 pub(crate) struct PacketThreadResources {
     pub(crate) settings: ShardSettings,
     pub(crate) sockets: Vec<ShardSocket>,
-    pub(crate) tun: Option<TunQueue>,
+    pub(crate) tun: Option<Arc<TunQueue>>,
     /// Delivers the ring buffer through which the XDP program passes packets for shaping, if one is ever
     /// created.
     pub(crate) ring_receiver: crossbeam_channel::Receiver<RingBufferReader>,
@@ -115,6 +115,7 @@ pub(crate) struct PacketThreadResources {
     pub(crate) trunks: Arc<SharedTrunkState>,
     /// Selects the packets to copy for an operator's packet trace.
     pub(crate) capture: Arc<PacketCapture>,
+    pub(crate) pool_probes: Arc<crate::pool_probe::PoolProbes>,
     /// Takes the samples that reveal busy sessions. `None` on a standalone node.
     pub(crate) rate_samples: Option<Arc<RateSamples>>,
     /// Reports progress to the thread watchdog on each wakeup.
@@ -232,7 +233,7 @@ impl Worker {
         let listen: Vec<SocketAddr> = shard.sockets.iter().map(|socket| socket.address).collect();
         let table = ForwardingTable::new(&listen);
         let now = clock::since_boot();
-        let offload = shard.tun.as_ref().map(TunQueue::offload).unwrap_or_default();
+        let offload = shard.tun.as_deref().map(TunQueue::offload).unwrap_or_default();
         let send = SendBatch::new(&shard.sockets);
         let ring = offload.header.then(UringWriter::open);
         let fallbacks =

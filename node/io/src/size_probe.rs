@@ -3,6 +3,7 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::ops::Range;
 use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
@@ -13,18 +14,42 @@ use crate::socket::set_option;
 pub const PROBE_PORT: u16 = 33434;
 /// A probe tests the link behind the first router, and goes no further.
 const HOPS: u32 = 2;
-const TRIES: usize = 3;
-/// Routers send about one ICMP error per second.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Routers send about one ICMP error per second, which all members compete for.
+const ROUNDS: usize = 12;
+/// Varies, so that the members do not always ask in the same order.
+const PAUSE_MS: Range<u64> = 400..1000;
+/// One such round can be chance: the rate limit may allow the next error just between the two packets.
+const ROUNDS_WITH_ONLY_SMALL: usize = 3;
 
-/// Whether `to` confirms an IP packet of `size` bytes, or of the smallest size. Blocks.
-pub fn arrives(to: IpAddr, size: u16) -> bool {
+/// Which packets a neighbour has confirmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Confirmed {
+    FullSize,
+    OnlySmall,
+    Nothing,
+}
+
+/// Sends IP packets of `size` bytes, each directly followed by a small one. A rate limit then drops the answer to the
+/// small one first, so it cannot look like a small MTU. Blocks.
+pub fn probe(to: IpAddr, size: u16) -> Confirmed {
     let payload = vec![0; size.saturating_sub(if to.is_ipv4() { 28 } else { 48 }).into()];
-    let exchange = |socket: &UdpSocket| socket.send(&payload).and_then(|_| socket.recv(&mut [0]));
-    let is_confirmed = |socket: &UdpSocket| {
-        exchange(socket).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
-    };
-    connect(SocketAddr::new(to, PROBE_PORT)).is_ok_and(|socket| (0..TRIES).any(|_| is_confirmed(&socket)))
+    let to = SocketAddr::new(to, PROBE_PORT);
+    let (Ok(large), Ok(small)) = (connect(to), connect(to)) else { return Confirmed::Nothing };
+    let is_refused = |error: io::Error| error.kind() == ErrorKind::ConnectionRefused;
+    let mut only_small = 0;
+    for _ in 0..ROUNDS {
+        _ = large.set_read_timeout(Some(Duration::from_millis(rand::random_range(PAUSE_MS))));
+        let sent = large.send(&payload);
+        _ = small.send(&[]);
+        if sent.and_then(|_| large.recv(&mut [0])).is_err_and(is_refused) {
+            return Confirmed::FullSize;
+        }
+        only_small += usize::from(small.take_error().ok().flatten().is_some_and(is_refused));
+        if only_small == ROUNDS_WITH_ONLY_SMALL {
+            return Confirmed::OnlySmall;
+        }
+    }
+    Confirmed::Nothing
 }
 
 fn connect(to: SocketAddr) -> io::Result<UdpSocket> {
@@ -36,7 +61,6 @@ fn connect(to: SocketAddr) -> io::Result<UdpSocket> {
         set_option(&socket, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, libc::IPV6_PMTUDISC_DO)?;
         socket.set_unicast_hops_v6(HOPS)?;
     }
-    socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
     socket.connect(&to.into())?;
     Ok(socket.into())
 }

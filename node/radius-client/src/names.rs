@@ -26,11 +26,17 @@ impl Lookups {
         let mut all = BTreeMap::new();
         for name in config.radius_names() {
             let (sender, key) = (sender.clone(), name.clone());
-            let started = resolver::resolve(name.clone(), move |result| _ = sender.send((key, result.map(usable))));
-            all.insert(name, Err(started.map_or_else(|it| it.to_string(), |()| "the DNS server does not answer".into())));
+            let started =
+                resolver::resolve(name.clone(), move |result| _ = sender.send((key, result.map(usable))));
+            all.insert(
+                name,
+                Err(started.map_or_else(|it| it.to_string(), |()| "the DNS server does not answer".into())),
+            );
         }
         drop(sender);
-        all.extend(std::iter::from_fn(|| results.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok()));
+        all.extend(std::iter::from_fn(|| {
+            results.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok()
+        }));
         Self(all)
     }
 
@@ -77,7 +83,10 @@ mod tests {
 
     #[test]
     fn order_of_the_answer_does_not_matter_and_one_family_is_used() {
-        assert_eq!(usable(addresses("10.0.0.2 2001:db8::1 10.0.0.1 10.0.0.2")), addresses("10.0.0.1 10.0.0.2"));
+        assert_eq!(
+            usable(addresses("10.0.0.2 2001:db8::1 10.0.0.1 10.0.0.2")),
+            addresses("10.0.0.1 10.0.0.2")
+        );
     }
 
     #[test]

@@ -12,8 +12,8 @@ use holdfast_io::anycast::ParentConnection;
 use holdfast_io::anycast::parent_process::{self, ParentError};
 use holdfast_io::process::host;
 use holdfast_members::peers::credentials;
-use holdfast_telemetry::logging;
 use holdfast_radius_client::names::{Lookups, SHORT_TIMEOUT};
+use holdfast_telemetry::logging;
 use nix::sys::resource::{Resource, setrlimit};
 
 use super::setup::check;
@@ -51,7 +51,7 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
     // the meantime.
     let parent = args.child_of.map(ParentConnection::take).transpose().map_err(failure)?;
     let _console_port;
-    let (config, source): (Config, ConfigSource) = match args.dev {
+    let (mut config, source): (Config, ConfigSource) = match args.dev {
         false => {
             let file = args.config;
             let config = super::load_config(&file)?;

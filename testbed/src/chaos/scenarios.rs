@@ -26,6 +26,7 @@ pub(crate) mod soak;
 mod table_failure;
 mod timed_kills;
 mod upgrade;
+mod verify;
 
 use holdfast_cluster::limits::ROLLBACK_VERSION;
 use holdfast_lab::cluster::error::Result;
@@ -625,6 +626,12 @@ pub(crate) const ALL: &[Scenario] = &[
         about: "damage each link, address, route, sysctl and nftables table that a node needs, on one node and then on all",
         needs: LabRequirement::Radius,
         play: host_state::damage_each,
+    },
+    Scenario {
+        name: "verify",
+        about: "holdfast verify finds a pool that the core drops and a closed accounting port, and ignores an ICMP rate limit",
+        needs: LabRequirement::Radius,
+        play: verify::finds_faults,
     },
     Scenario {
         name: soak::NAME,

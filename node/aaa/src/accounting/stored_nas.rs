@@ -18,11 +18,12 @@ pub fn configured(config: &Config, source_for: impl Fn(IpAddr) -> Option<IpAddr>
     nas.ipv6 = identity.ipv6.map(|address| octets(address.into())).unwrap_or_default();
     nas.tunnel_links = config.aaa.tunnel_links;
     for server in &config.radius {
-        let Some(to) = accounting_server(config, &server.group).filter(|to| server.addresses.contains(to)) else { continue };
+        let Some(to) = accounting_server(config, &server.group).filter(|to| server.addresses.contains(to))
+        else {
+            continue;
+        };
         let is_substituted = if to.is_ipv4() { nas.ipv4.is_empty() } else { nas.ipv6.is_empty() };
-        if is_substituted
-            && let Some(address) = source_for(to)
-        {
+        if is_substituted && let Some(address) = source_for(to) {
             // Any member must be able to repeat what the server has seen, also behind NAT.
             if config.cluster.is_some() {
                 *(if address.is_ipv4() { &mut nas.ipv4 } else { &mut nas.ipv6 }) = octets(address);
@@ -76,7 +77,10 @@ pub fn has_accounting(config: &Config, group: &str) -> bool {
 /// Returns the address of the preferred accounting server of a group.
 fn accounting_server(config: &Config, group: &str) -> Option<IpAddr> {
     let servers = config.radius.iter().filter(|server| server.acct_port != 0 && server.group == group);
-    servers.filter_map(|server| Some((server.priority, *server.addresses.first()?))).min_by_key(|it| it.0).map(|it| it.1)
+    servers
+        .filter_map(|server| Some((server.priority, *server.addresses.first()?)))
+        .min_by_key(|it| it.0)
+        .map(|it| it.1)
 }
 
 fn address<const N: usize, A: From<[u8; N]>>(octets: &[u8]) -> Option<A> {

@@ -41,7 +41,7 @@ mod tls_watchdog;
 pub use dead_server_detection::Health;
 pub use discarded_reply::DiscardedReply;
 pub use endpoint::EndpointId;
-pub(crate) use endpoint::ServerCounters;
+pub use endpoint::ServerCounters;
 pub use identifiers::SOCKETS_MAX;
 pub use settings::{AuthOrAccounting, EndpointSettings, Settings};
 

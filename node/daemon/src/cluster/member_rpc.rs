@@ -66,6 +66,8 @@ pub enum MemberRequest {
     AwaitsAnnouncement,
     Clock,
     Verify,
+    VerifyWith(Vec<std::net::IpAddr>),
+    ProbeReplies,
     Shutdown { operator: String, disconnect: bool, in_turn: bool },
 }
 
@@ -212,11 +214,13 @@ impl MemberRpc {
             | MemberRequest::WorstLines { .. }
             | MemberRequest::Finalization
             | MemberRequest::AwaitsAnnouncement
+            | MemberRequest::ProbeReplies
             | MemberRequest::Clock => QUERY_TIMEOUT,
             MemberRequest::ValidateFile | MemberRequest::ApplyFile(_) => RELOAD_STEP_TIMEOUT,
-            MemberRequest::Reload { .. } | MemberRequest::Shutdown { .. } | MemberRequest::Verify => {
-                COMMAND_TIMEOUT
-            }
+            MemberRequest::Reload { .. }
+            | MemberRequest::Shutdown { .. }
+            | MemberRequest::Verify
+            | MemberRequest::VerifyWith(_) => COMMAND_TIMEOUT,
             MemberRequest::SupportFacts(_) => support_facts::MEMBER_TIMEOUT,
         };
         timeout(time, answer).await.ok().flatten().unwrap_or_else(|| {
@@ -288,7 +292,9 @@ async fn handle_request(
         MemberRequest::ApplyFile(file) => Ok(json!(backend.reload_validated(Some(file)).await?)),
         MemberRequest::AwaitsAnnouncement => Ok(json!(super::first_announcement::is_awaited(&backend))),
         MemberRequest::Clock => Ok(json!(clock::unix())),
-        MemberRequest::Verify => Ok(json!(crate::verify::member(&backend).await)),
+        MemberRequest::Verify => Ok(json!(crate::verify::member(&backend, &[]).await?)),
+        MemberRequest::VerifyWith(hosts) => Ok(json!(crate::verify::member(&backend, &hosts).await?)),
+        MemberRequest::ProbeReplies => Ok(json!(backend.shared.dataplane.pool_probes().answered())),
         MemberRequest::Shutdown { disconnect, in_turn, .. } => {
             if in_turn && backend.shared.members.is_some() {
                 let node = backend.shared.config.load().node.id;

@@ -6,8 +6,9 @@ use holdfast_api::VerifiedItem;
 use holdfast_api::VerifyResult::{Failed, Passed, Untested};
 use holdfast_config::{Config, LacConfig};
 use holdfast_dataplane::inner_mtu;
+use holdfast_io::netlink::Netlink;
 use holdfast_io::path_mtu_query::PathMtuQuery;
-use holdfast_io::size_probe::{self, PROBE_PORT};
+use holdfast_io::size_probe::{self, Confirmed, PROBE_PORT};
 
 /// The most addresses that are probed, each from a thread.
 const TARGETS_MAX: usize = 16;
@@ -55,9 +56,18 @@ fn probe(inner: u16, (to, path_mtu, is_router): (IpAddr, u16, bool)) -> Verified
     let size = path_mtu.min(inner + overhead);
     let of_core = if is_router { ". A router without tunnels belongs into core_neighbours" } else { "" };
     // The probe comes first, because the kernel learns from a router's complaint about it.
-    let arrives = size_probe::arrives(to, size);
+    let confirmed = size_probe::probe(to, size);
+    let route = Netlink::open().and_then(|mut netlink| netlink.find_route(None, to));
+    let is_default_route = matches!(route, Ok(Some(route)) if route.prefix == 0);
     match PathMtuQuery::default().mtu(None, peer) {
         Err(error) => Failed.of("mtu", format!("no route to {name}: {error}; let the router announce it")),
+        Ok(mtu) if mtu < size && is_default_route => Failed.of(
+            "mtu",
+            format!(
+                "no route to {name} except the default route; let the router announce it. If the default route is the \
+                 right one, raise its MTU from {mtu} to {size}"
+            ),
+        ),
         Ok(mtu) if mtu < size => Failed.of(
             "mtu",
             format!(
@@ -65,8 +75,8 @@ fn probe(inner: u16, (to, path_mtu, is_router): (IpAddr, u16, bool)) -> Verified
                 inner_mtu::inner_mtu(mtu, overhead)
             ),
         ),
-        Ok(_) if arrives => Passed.of("mtu", format!("{size} bytes reach {name}")),
-        Ok(_) if size_probe::arrives(to, 0) => Failed.of(
+        Ok(_) if confirmed == Confirmed::FullSize => Passed.of("mtu", format!("{size} bytes reach {name}")),
+        Ok(_) if confirmed == Confirmed::OnlySmall => Failed.of(
             "mtu",
             format!("only small packets reach {name}; raise the MTU of its port and of the switches to {size}, or lower [ppp] mtu"),
         ),

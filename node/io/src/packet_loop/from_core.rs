@@ -154,6 +154,7 @@ impl Worker {
         match (routed, split) {
             (Ok((session, view)), None) => self.forward_single_packet(header, session, view),
             (Ok((session, view)), Some(split)) => self.forward_gso_packet(&split, session, view),
+            (Err(DropReason::NoRoute), _) if self.shard.pool_probes.note(packet) => {}
             (Err(reason), _) => {
                 self.shard.counters.count_drops(reason, packets as u64);
                 if reason == DropReason::NoRoute {
@@ -264,7 +265,7 @@ pub(super) mod tests {
         let (tun, core) = socketpair(AddressFamily::Unix, SockType::Datagram, None, SockFlag::SOCK_NONBLOCK)
             .expect("a pair");
         let offload = EnabledOffloads { header: true, ..EnabledOffloads::default() };
-        worker.shard.tun = Some(TunQueue::new(tun, offload));
+        worker.shard.tun = Some(TunQueue::new(tun, offload).into());
         worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
         for (id, last, open) in [(11, 1, true), (12, 2, false)] {
             let mut entry = session(4, id, [10, 0, 0, last]);
@@ -451,7 +452,7 @@ pub(super) mod tests {
     fn tun_reads_per_iteration_are_bounded() {
         let (mut worker, _core) = worker_with_offload();
         let endless = std::fs::File::open("/dev/zero").expect("/dev/zero exists");
-        worker.shard.tun = Some(TunQueue::new(endless.into(), EnabledOffloads::default()));
+        worker.shard.tun = Some(TunQueue::new(endless.into(), EnabledOffloads::default()).into());
         worker.read_tun();
         let dropped = worker.shard.counters.totals().dropped(DropReason::MalformedIp);
         assert_eq!(dropped, BYTES_PER_ROUND.div_ceil(65_535) as u64);

@@ -213,7 +213,7 @@ pub(super) mod tests {
                 has_tun: true,
             },
             sockets,
-            tun: Some(TunQueue::new(tun, EnabledOffloads::default())),
+            tun: Some(TunQueue::new(tun, EnabledOffloads::default()).into()),
             ring_receiver: crossbeam_channel::never(),
             has_backlog: false,
             mailbox,
@@ -230,6 +230,7 @@ pub(super) mod tests {
             accepted: AcceptedSources::default(),
             trunks: Arc::default(),
             capture: Arc::default(),
+            pool_probes: Arc::new(crate::pool_probe::PoolProbes::new(std::sync::Weak::new())),
             rate_samples: None,
             progress: ThreadProgressRegistry::default().sign_on("shard-0", Duration::MAX, Duration::ZERO),
         };

@@ -47,6 +47,7 @@ pub(super) fn run(program: &Path) -> Result<()> {
     let lab = &Lab::build(&image)?;
     let (core, servers) = (attach(lab, "10.71.0.200")?, [attach(lab, SERVERS[0])?, attach(lab, SERVERS[1])?]);
     core.ip("addr add 198.51.100.1/32 dev lo")?;
+    core.ip("addr add 198.51.100.53/32 dev lo")?;
     lab.lns.ip("addr add 10.10.0.1/24 dev access")?;
     // The LAC shares the nodes' segment here, so an ICMP redirect would tie it to one node.
     lab.lns.sysctl("ipv4/conf/all/send_redirects", 0)?;

@@ -74,7 +74,10 @@ impl Settings {
             ];
             let used = ports.into_iter().filter(|(_, port)| *port != 0);
             used.flat_map(move |(purpose, port)| {
-                server.addresses.iter().map(move |host| EndpointSettings::new(server, purpose, (*host, port).into()))
+                server
+                    .addresses
+                    .iter()
+                    .map(move |host| EndpointSettings::new(server, purpose, (*host, port).into()))
             })
         });
         Self { nas: NasIdentity::of(config), endpoints: endpoints.collect() }

@@ -155,7 +155,8 @@ impl Client {
         for (id, endpoint) in &mut self.endpoints {
             let own = &endpoint.settings;
             let server = servers.iter().find(|it| {
-                (own.purpose, &own.group, own.address.port()) == (AuthOrAccounting::Access, &it.group, it.auth_port)
+                (own.purpose, &own.group, own.address.port())
+                    == (AuthOrAccounting::Access, &it.group, it.auth_port)
                     && it.addresses.contains(&own.address.ip())
             });
             match server.and_then(|it| it.test_user.as_ref().zip(it.test_password.as_ref())) {

@@ -70,7 +70,9 @@ impl Plan {
         lookups.apply(&mut config);
         // A mistyped name must not replace a server that works.
         let new_errors = lookups.errors().filter(|(name, _)| !running.radius_names().contains(*name));
-        errors.extend(new_errors.map(|(_, text)| format!("{text}; correct its address, or add the name to the DNS")));
+        errors.extend(
+            new_errors.map(|(_, text)| format!("{text}; correct its address, or add the name to the DNS")),
+        );
         for finding in of_tunnels.into_iter().chain(of_sessions.unwrap_or_default()) {
             match finding {
                 Finding::Conflict(text) => errors.push(text),

@@ -30,7 +30,7 @@ fn worker_with_two_tunnels() -> (Worker, UdpSocket, OwnedFd) {
     let (tun, core) =
         socketpair(AddressFamily::Unix, SockType::Datagram, None, SockFlag::SOCK_NONBLOCK).expect("a pair");
     let offload = EnabledOffloads { header: true, tcp: true, udp: true, lacks: 0 };
-    worker.shard.tun = Some(TunQueue::new(tun, offload));
+    worker.shard.tun = Some(TunQueue::new(tun, offload).into());
     worker.coalescer = Coalescer::new(true, true);
     let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
     for id in [4, 8] {

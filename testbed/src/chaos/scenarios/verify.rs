@@ -1,0 +1,68 @@
+//! Scenario: `holdfast verify` passes in a working network, and names what a subscriber or the bill would lack.
+
+use holdfast_api::{VerifiedItem, VerifyResult};
+use holdfast_host::apt::install_missing;
+use holdfast_host::command::run;
+use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::cluster::topology::{CORE, CORE6, POOL};
+
+/// Answers one ICMP error per second, for all members together.
+const RATE_LIMIT: &str = "add table ip slow; add chain ip slow out { type filter hook output priority 0; }; \
+    add rule ip slow out icmp type destination-unreachable limit rate over 1/second burst 1 packets drop";
+const NO_ACCOUNTING: &str = "add table inet closed; add chain inet closed out { type filter hook output priority 0; }; \
+    add rule inet closed out udp dport 1813 drop";
+
+pub(crate) fn finds_faults(fixture: &mut ChaosFixture) -> Result<()> {
+    install_missing(&[("nft", "nftables")])?;
+    let results =
+        |all: Vec<VerifiedItem>| Vec::from_iter(all.into_iter().map(|it| (it.node, it.check, it.result)));
+    let healthy = verify(fixture)?;
+    expect(fixture, &healthy, "pools", VerifyResult::Passed, POOL);
+    expect(fixture, &healthy, "radius", VerifyResult::Passed, ":1813");
+    expect(fixture, &healthy, "mtu", VerifyResult::Passed, "router");
+
+    run(fixture.bed.router(1).namespace.command("nft").arg(RATE_LIMIT))?;
+    let limited = verify(fixture)?;
+    if results(limited.clone()) != results(healthy.clone()) {
+        fixture.violation(format!("a router's ICMP rate limit changes {healthy:?} to {limited:?}"));
+    }
+
+    fixture.measure_event(|bed| {
+        bed.router(2).namespace.ip(&format!("rule add to {POOL} blackhole"))?;
+        bed.nodes
+            .values()
+            .try_for_each(|node| run(node.namespace.command("nft").arg(NO_ACCOUNTING)).map(drop))?;
+        Ok(())
+    })?;
+    let broken = verify(fixture)?;
+    fixture.measure_event(|bed| {
+        bed.router(2).namespace.ip(&format!("rule del to {POOL} blackhole"))?;
+        bed.nodes.values().try_for_each(|node| {
+            run(node.namespace.command("nft").arg("delete table inet closed")).map(drop)
+        })?;
+        Ok(())
+    })?;
+    expect(fixture, &broken, "pools", VerifyResult::Failed, POOL);
+    expect(fixture, &broken, "radius", VerifyResult::Failed, ":1813");
+    fixture.restore()
+}
+
+fn verify(fixture: &ChaosFixture) -> Result<Vec<VerifiedItem>> {
+    let hosts = [format!("--host={CORE}"), format!("--host={CORE6}")];
+    let output =
+        fixture.bed.nodes[&1].command(&["verify", "--json", "--wait=0", &hosts[0], &hosts[1]]).output()?;
+    let mut all: Vec<VerifiedItem> =
+        serde_json::from_slice(&output.stdout).map_err(|_| Error::Unmet(format!("verify: {output:?}")))?;
+    all.sort_by(|a, b| (a.node, &a.check, a.result).cmp(&(b.node, &b.check, b.result)));
+    Ok(all)
+}
+
+/// Every member must have such an item.
+fn expect(fixture: &mut ChaosFixture, all: &[VerifiedItem], check: &str, result: VerifyResult, text: &str) {
+    let found = Vec::from_iter(all.iter().filter(|it| it.check == check && it.text.contains(text)));
+    let has = |node: &u8| found.iter().any(|it| it.node == u64::from(*node) && it.result == result);
+    if !fixture.bed.nodes.keys().all(has) {
+        fixture.violation(format!("{check} of {text} is not {result:?} on every member: {all:?}"));
+    }
+}
