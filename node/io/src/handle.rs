@@ -17,6 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
 use super::clock;
+use super::host_state::OwnLoss;
 use super::idle_watch::{self, Sleeper, THREADS_AWAKE, WatcherClock};
 use super::inbound::InboundMessage;
 use super::inter_node::{self, InterNodeTransport, TlsPacketSink};
@@ -89,6 +90,7 @@ struct SharedDataplaneState {
     refused: AtomicU64,
     capture: Arc<PacketCapture>,
     pool_probes: Arc<PoolProbes>,
+    own_loss: Arc<OwnLoss>,
     rate_samples: Option<Arc<RateSamples>>,
     trunks: Arc<SharedTrunkState>,
     addresses: Vec<SocketAddr>,
@@ -164,7 +166,7 @@ impl Dataplane {
             (0..shards).map(|_| mailbox::open()).collect::<io::Result<_>>()?;
         let remotes: Vec<MailboxSender> = mailboxes.iter().map(|(_, remote)| remote.clone()).collect();
         let table = SharedTable::new(&addresses, remotes.iter().map(|remote| remote.wake.clone()));
-        let watch = Arc::<WatcherClock>::default();
+        let (watch, own_loss) = (Arc::<WatcherClock>::default(), Arc::<OwnLoss>::default());
         let cluster =
             transport.as_ref().map(|transport| inter_node::sockets::open(transport.socket(), shards));
         let mut cluster = cluster.transpose()?.unwrap_or_default().into_iter();
@@ -195,6 +197,7 @@ impl Dataplane {
                 accepted,
                 capture: Arc::clone(&capture),
                 pool_probes: Arc::clone(&pool_probes),
+                own_loss: Arc::clone(&own_loss),
                 rate_samples: rate_samples.clone(),
                 trunks: Arc::clone(&trunks),
                 table: table.reader(index),
@@ -215,6 +218,7 @@ impl Dataplane {
             refused: AtomicU64::new(0),
             capture,
             pool_probes,
+            own_loss,
             rate_samples,
             trunks,
             addresses,
@@ -226,6 +230,10 @@ impl Dataplane {
         inner.spawn_idle_watch(watch, ready.iter().filter_map(|shard| shard.sleeper.clone()).collect())?;
         ready.into_iter().try_for_each(|shard| inner.spawn(shard))?;
         Ok(Self { inner: Arc::new(inner) })
+    }
+
+    pub fn own_loss(&self) -> Arc<OwnLoss> {
+        self.inner.own_loss.clone()
     }
 
     pub fn pool_probes(&self) -> &PoolProbes {

@@ -8,7 +8,8 @@ mod repairs;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Acquire;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -52,6 +53,26 @@ pub struct HostContext {
     pub config: Arc<ArcSwap<Config>>,
     pub progress: Arc<ThreadProgressRegistry>,
     pub metrics: Arc<Metrics>,
+    pub own_loss: Arc<OwnLoss>,
+}
+
+/// Tells the packet threads that the host has lost packets, so that they do not count probes against the lines.
+#[derive(Debug, Default)]
+pub struct OwnLoss {
+    until_ms: AtomicU64,
+}
+
+impl OwnLoss {
+    /// Long enough for a visit to every line, and for the routers to return.
+    const DOUBT: Duration = Duration::from_secs(2);
+
+    fn note(&self, now: Duration) {
+        self.until_ms.store((now + Self::DOUBT).as_millis() as u64, Relaxed);
+    }
+
+    pub(crate) fn is_recent(&self, now: Duration) -> bool {
+        (now.as_millis() as u64) < self.until_ms.load(Relaxed)
+    }
 }
 
 impl HostFaults {
@@ -61,9 +82,13 @@ impl HostFaults {
     /// Its socket or its thread cannot be created.
     pub fn start(context: HostContext) -> io::Result<Arc<Self>> {
         let (faults, notifications) = (Arc::new(Self::default()), Netlink::watch_damage()?);
-        let HostContext { link, suppressed_ports, config, progress, metrics } = context;
-        let mut reconciler =
-            Reconciler { host: Host::new(link, suppressed_ports), history: BTreeMap::new(), metrics };
+        let HostContext { link, suppressed_ports, config, progress, metrics, own_loss } = context;
+        let mut reconciler = Reconciler {
+            host: Host::new(link, suppressed_ports),
+            history: BTreeMap::new(),
+            metrics,
+            own_loss,
+        };
         let seen = Arc::downgrade(&faults);
         Task::essential("host").spawn_thread(move || {
             loop {
@@ -105,6 +130,7 @@ impl HostFaults {
 struct Reconciler {
     host: Host,
     history: BTreeMap<HostItem, RepairHistory>,
+    own_loss: Arc<OwnLoss>,
     metrics: Arc<Metrics>,
 }
 
@@ -125,22 +151,26 @@ impl Reconciler {
             Change::Other => false,
         };
         self.host.has_lost_routes |= changes.iter().any(is_loss);
+        if self.host.has_lost_routes {
+            self.own_loss.note(clock::since_boot());
+        }
         // The heartbeat has restored everything.
         self.host.has_lost_routes &= resets.load(Acquire) == resets_before;
     }
 
     fn reconcile(&mut self, config: &Config) -> io::Result<Vec<HostFault>> {
-        let (mut netlink, mut faults) = (Netlink::open()?, Vec::new());
+        let (mut netlink, mut faults, now) = (Netlink::open()?, Vec::new(), clock::since_boot());
         for item in desired(self.host.link.config(), config) {
-            let (now, damage) = (clock::since_boot(), self.reconcile_item(&mut netlink, config, item)?);
+            let damage = self.reconcile_item(&mut netlink, config, item, now)?;
             let history = self.history.entry(item).or_default();
             let is_damaged = damage.is_some();
             let lasting = damage.filter(|_| history.damaged(now));
             let stops_traffic = lasting.is_some() && item.carries_traffic();
             let contest = history.is_contested(now).then(|| {
+                let pace = if history.backs_off(now) { ", so it is restored only once a minute" } else { "" };
                 format!(
-                    "another program keeps changing what this node has set up ({item}), so it is restored only once a \
-                     minute; make network managers and scripts leave {} and its nftables tables alone",
+                    "another program keeps changing what this node has set up ({item}){pace}; make network managers and \
+                     scripts leave {} and its nftables tables alone",
                     config.tun.name
                 )
             });
@@ -160,12 +190,16 @@ impl Reconciler {
         netlink: &mut Netlink,
         config: &Config,
         item: HostItem,
+        now: Duration,
     ) -> io::Result<Option<String>> {
-        let (now, history) = (clock::since_boot(), self.history.entry(item).or_default());
+        let history = self.history.entry(item).or_default();
         let Some(damage) = self.host.damage(netlink, config, item)? else {
             history.intact(now);
             return Ok(None);
         };
+        if item.is_ours() && item.carries_traffic() {
+            self.own_loss.note(now);
+        }
         if !item.is_ours() || !history.may_repair(now) {
             return Ok(Some(damage));
         }

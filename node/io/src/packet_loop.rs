@@ -115,6 +115,7 @@ pub(crate) struct PacketThreadResources {
     pub(crate) trunks: Arc<SharedTrunkState>,
     /// Selects the packets to copy for an operator's packet trace.
     pub(crate) capture: Arc<PacketCapture>,
+    pub(crate) own_loss: Arc<crate::host_state::OwnLoss>,
     pub(crate) pool_probes: Arc<crate::pool_probe::PoolProbes>,
     /// Takes the samples that reveal busy sessions. `None` on a standalone node.
     pub(crate) rate_samples: Option<Arc<RateSamples>>,

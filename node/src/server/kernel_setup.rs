@@ -161,6 +161,7 @@ pub(crate) fn start_reconciler(
         config,
         progress: progress.clone(),
         metrics,
+        own_loss: common.dataplane.own_loss(),
     })?)
 }
 

@@ -8,6 +8,8 @@ const REPORT_AFTER: Duration = Duration::from_secs(1);
 /// This many repairs within [`MEMORY`] mean that another program keeps undoing them.
 const REPAIRS_MAX: usize = 10;
 const MEMORY: Duration = Duration::from_secs(600);
+/// As many repairs within this time are a fight, in which repairing at once only causes load.
+const FIGHT: Duration = Duration::from_secs(60);
 /// Repairs within this time count once, because flushing many routes takes a while.
 const ONE_REPAIR: Duration = Duration::from_secs(2);
 /// The longest pause between two attempts.
@@ -19,6 +21,8 @@ pub(super) struct RepairHistory {
     damaged_since: Option<Duration>,
     next_attempt: Duration,
     repairs: VecDeque<Duration>,
+    /// A fight lasts for as long as each pause ends with another repair.
+    fight_until: Duration,
 }
 
 impl RepairHistory {
@@ -32,6 +36,9 @@ impl RepairHistory {
         if self.repairs.back().is_none_or(|last| now - *last >= ONE_REPAIR) {
             self.repairs.push_back(now);
         }
+        if self.repairs_within(now, FIGHT) >= REPAIRS_MAX || self.backs_off(now) {
+            (self.next_attempt, self.fight_until) = (now + BACK_OFF, now + 2 * BACK_OFF);
+        }
         self.intact(now);
     }
 
@@ -42,8 +49,9 @@ impl RepairHistory {
 
     pub(super) fn intact(&mut self, now: Duration) {
         self.damaged_since = None;
-        let last = self.repairs.back().filter(|_| self.is_contested(now));
-        self.next_attempt = last.map_or(now, |last| *last + BACK_OFF);
+        if !self.backs_off(now) {
+            self.next_attempt = now;
+        }
     }
 
     /// Records that the item is damaged, and returns whether to report that.
@@ -53,7 +61,15 @@ impl RepairHistory {
 
     /// Whether another program keeps undoing the repairs.
     pub(super) fn is_contested(&self, now: Duration) -> bool {
-        self.repairs.iter().filter(|at| now - **at < MEMORY).count() >= REPAIRS_MAX
+        self.repairs_within(now, MEMORY) >= REPAIRS_MAX || self.backs_off(now)
+    }
+
+    pub(super) fn backs_off(&self, now: Duration) -> bool {
+        now < self.fight_until
+    }
+
+    fn repairs_within(&self, now: Duration, time: Duration) -> usize {
+        self.repairs.iter().filter(|at| now < **at + time).count()
     }
 }
 
@@ -73,6 +89,16 @@ mod tests {
         );
         assert_eq!(repairs, [0, 2, 4, 6, 8, 10, 12, 14, 16, 18, 78, 138, 198]);
         assert!(history.is_contested(T(200)) && !history.is_contested(T(700)));
+    }
+
+    #[test]
+    fn item_that_is_damaged_now_and_then_is_reported_but_always_repaired_at_once() {
+        let mut history = RepairHistory::default();
+        for now in (0..600).step_by(10).map(T) {
+            assert!(history.may_repair(now));
+            history.repaired(now);
+            assert_eq!(history.is_contested(now), now >= T(90));
+        }
     }
 
     #[test]

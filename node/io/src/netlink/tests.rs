@@ -16,7 +16,7 @@ const ERROR: u16 = libc::NLMSG_ERROR as u16;
 fn reply(kind: u16, flags: libc::c_int, sequence: u32, payload: &[u8]) -> Vec<u8> {
     let mut message = NetlinkRequest::new(kind, flags);
     message.push_bytes(payload);
-    let mut message = message.finish(sequence);
+    let mut message = message.finish(super::OWN_SEQUENCES | sequence);
     message.resize(message.len().next_multiple_of(4), 0);
     message
 }

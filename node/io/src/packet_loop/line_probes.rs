@@ -129,7 +129,9 @@ impl Worker {
 
     /// Visits the next lines of the round that began at `round`, and returns the probes that they need.
     fn visit_lines(&mut self, round: Duration, began: Duration) -> [Option<DueProbe>; VISITS_PER_ROUND] {
-        let (table, is_uncertain) = (&self.table, !self.forwards || self.now < self.probing.local_loss_until);
+        let has_own_loss =
+            self.now < self.probing.local_loss_until || self.shard.own_loss.is_recent(self.now);
+        let (table, is_uncertain) = (&self.table, !self.forwards || has_own_loss);
         let lines = self.probing.schedule.next_due::<VISITS_PER_ROUND>(round).map(|it| {
             let (ids, line) = it?;
             if line.skip_visit(table.tunnel(ids.0.get())?.shared.plan()) {

@@ -141,7 +141,9 @@ fn play(fixture: &mut ChaosFixture, damage: &Damage, nodes: &[u8]) -> Result<()>
         }
     }
     expect_problems(&fixture.bed, nodes, |all| {
-        all.iter().all(|it| !["host_state", "no_route_to_core"].contains(&&*it.code))
+        // This scenario is such a program.
+        let mut others = all.iter().filter(|it| !it.text.starts_with("another program keeps changing"));
+        others.all(|it| !["host_state", "no_route_to_core"].contains(&&*it.code))
     })?;
     fixture.finish_calls()?;
     fixture.restore()

@@ -17,10 +17,14 @@ pub(crate) fn finds_faults(fixture: &mut ChaosFixture) -> Result<()> {
     install_missing(&[("nft", "nftables")])?;
     let results =
         |all: Vec<VerifiedItem>| Vec::from_iter(all.into_iter().map(|it| (it.node, it.check, it.result)));
+    for (id, node) in &fixture.bed.nodes {
+        node.namespace.ip("link set r1 mtu 1600")?;
+        fixture.bed.router(1).namespace.ip(&format!("link set n{id} mtu 1600"))?;
+    }
     let healthy = verify(fixture)?;
     expect(fixture, &healthy, "pools", VerifyResult::Passed, POOL);
     expect(fixture, &healthy, "radius", VerifyResult::Passed, ":1813");
-    expect(fixture, &healthy, "mtu", VerifyResult::Passed, "router");
+    expect(fixture, &healthy, "mtu", VerifyResult::Passed, "router 10.1.");
 
     run(fixture.bed.router(1).namespace.command("nft").arg(RATE_LIMIT))?;
     let limited = verify(fixture)?;
