@@ -68,6 +68,9 @@ pub struct StatusReport {
     /// All counters. Present only if requested.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub counters: Vec<CounterRow>,
+    /// Why the node is not ready, apart from its problems. Absent if there is no such reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_ready: Vec<String>,
     /// Problems that need an operator's attention, one sentence each.
     pub warnings: Vec<String>,
     /// The entries of `warnings` with their codes, plus problems of RADIUS servers and pools.

@@ -292,6 +292,7 @@ impl NodeBackend {
             } else {
                 Vec::new()
             },
+            not_ready: crate::live_and_ready::membership_reasons(shared),
             warnings,
             conditions,
         })

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::cluster::rolling_restart;
 use crate::watchers::frozen_member_poll;
 use crate::watchers::readiness::ServiceProblem;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::tunnel::CallRefusal;
+use holdfast_members::Members;
 use holdfast_monitoring::http::MonitoringSource;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
@@ -52,7 +54,6 @@ impl NodeHealth {
     /// Returns the reasons why this node accepts no calls although its table is working.
     fn unready_reasons(&self) -> Vec<String> {
         let (shared, node) = (&self.shared, self.shared.config.load().node.id);
-        let published = shared.table.published();
         let members = shared.members.as_ref();
         if members.is_some_and(|members| members.is_witness(node)) {
             // A witness serves no subscribers, so it is ready if it can vote.
@@ -62,29 +63,32 @@ impl NodeHealth {
             return problems.map(|one| one.text()).collect();
         }
         let problems = self.process.hindrances(shared);
-        let is_drained = members.is_some() && published.own_groups().next().is_none();
-        let own = [
-            (!published.caught_up(), "this node has not caught up with the session table yet"),
-            (
-                members.is_some_and(|members| members.is_removed(node)),
-                "this node was removed from the cluster",
-            ),
-            (
-                is_drained,
-                "this node owns no tunnel groups: it was drained or has just started; run \"holdfast \
-                 cluster rebalance\" to give it its share",
-            ),
-        ];
-        let own = own.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text);
-        shared
-            .engine
-            .all_calls_refused()
-            .map(refusal)
-            .chain(own)
-            .map(str::to_owned)
+        let refused = shared.engine.all_calls_refused().map(|why| refusal(why).to_owned());
+        refused
+            .into_iter()
+            .chain(membership_reasons(shared))
             .chain(problems.iter().map(ServiceProblem::text))
             .collect()
     }
+}
+
+/// Why a healthy member is not ready. These are no problems, so `holdfast status` shows them separately.
+pub(crate) fn membership_reasons(shared: &NodeHandles) -> Vec<String> {
+    let (published, node) = (shared.table.published(), shared.config.load().node.id);
+    let members = shared.members.as_deref().filter(|members| !members.is_witness(node));
+    let behind =
+        (!published.caught_up()).then(|| "this node has not caught up with the session table yet".to_owned());
+    let is_idle = |members: &&Members| members.is_removed(node) || published.own_groups().next().is_none();
+    let without_groups = members.filter(is_idle).map(|members| match () {
+        () if members.is_removed(node) => "this node was removed from the cluster".to_owned(),
+        () if rolling_restart::awaits_share(members) => {
+            "this node owns no tunnel groups yet; it takes its share by itself once it is healthy, which after a failure \
+             takes at least a minute"
+                .to_owned()
+        }
+        () => format!("this node owns no tunnel groups; run \"holdfast cluster undrain {node}\" to give it its share"),
+    });
+    behind.into_iter().chain(without_groups).collect()
 }
 
 impl MonitoringSource for NodeHealth {

@@ -74,6 +74,7 @@ fn print_header(report: &StatusReport, output: &mut BufferedStdout) -> Result<()
     }
     output.line(format_args!("tunnels    {}", states(&report.tunnels)))?;
     output.line(format_args!("sessions   {}", states(&report.sessions)))?;
+    report.not_ready.iter().try_for_each(|reason| output.line(format_args!("not ready  {reason}")))?;
     report.warnings.iter().try_for_each(|warning| output.line(format_args!("WARNING    {warning}")))
 }
 

@@ -16,7 +16,7 @@ use super::leader_commands;
 use crate::commands::shutdown;
 pub use failback_after_restart::expect_share;
 use failback_after_restart::write_marker_file;
-pub(crate) use failback_after_restart::{take_share, take_share_after_restart};
+pub(crate) use failback_after_restart::{awaits_share, take_share, take_share_after_restart};
 
 /// How long to wait for the leader. A leader that does not reply in time runs an older release, or is losing
 /// the leadership.

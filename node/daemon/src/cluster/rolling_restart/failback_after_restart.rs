@@ -7,6 +7,8 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
@@ -33,6 +35,14 @@ const WAITING_MARKER: &str = "waits-for-share";
 
 /// A stalled disk must not keep the node from stopping.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Whether [`take_share_after_restart`] is still at work.
+static IS_RETURNING: AtomicBool = AtomicBool::new(false);
+
+/// Whether a node without tunnel groups will get some without a command.
+pub(crate) fn awaits_share(members: &Members) -> bool {
+    IS_RETURNING.load(Relaxed) || members.share_claim().is_held() || members.fitness().has_given_up_groups()
+}
 
 /// Writes the marker file that makes this node take its share back after the restart, or stay drained. This
 /// happens before the lock is granted, because a host shutdown does not wait indefinitely.
@@ -78,14 +88,17 @@ pub(crate) async fn take_share_after_restart(shared: Arc<NodeHandles>) {
     if fs::remove_file(dir.join(DRAINED_MARKER)).is_ok() && !mark.exists() {
         return;
     }
-    if !mark.exists() {
-        if !config.is_automatic() {
-            return;
-        }
+    let was_planned = mark.exists();
+    if !was_planned && !config.is_automatic() {
+        return;
+    }
+    IS_RETURNING.store(true, Relaxed);
+    if !was_planned {
         create_marker(dir, WAITING_MARKER, "undrain");
         sleep(STABILITY_DELAY).await;
     }
     take_share_as(&shared, members, shared.table.published().incarnation() == 1).await;
+    IS_RETURNING.store(false, Relaxed);
 }
 
 /// Retries until this node has its share of the groups. Without `[cluster] automatic`, gives up after a

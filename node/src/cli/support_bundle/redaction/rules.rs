@@ -24,7 +24,7 @@ const LABELS: &str = "status.counters.labels";
 /// The fields of each object. A path starts with the name of the file.
 #[rustfmt::skip]
 const FIELDS: &[(&str, Rule, &str)] = &[
-    ("status", Public, "version node data_dir listen"),
+    ("status", Public, "version node data_dir listen not_ready"),
     ("status.table", Public, "role"),
     ("status.table.failure", Public, "cause command"),
     ("status.finalization", Public, "reason waiting_features"),
