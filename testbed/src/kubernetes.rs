@@ -7,11 +7,12 @@
 //!   HelmChartFixture ── both, plus measurements of what subscribers see during an operation
 //! ```
 //!
-//! The command destroys Kubernetes nodes. It therefore requires an explicit context, and uses only nodes with
-//! a special label.
+//! The command destroys Kubernetes nodes. It therefore starts a cluster of its own unless it is given a context, and
+//! uses only nodes with a special label.
 
 mod fixture;
 mod isp_network;
+mod local_cluster;
 mod release;
 mod scenarios;
 
@@ -23,6 +24,7 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::{cleanup, node_program};
 
 use fixture::{HelmChartFixture, OperationResult};
+use local_cluster::LocalCluster;
 use release::HelmRelease;
 
 /// Only nodes with this label are used.
@@ -31,7 +33,8 @@ pub(crate) const LABEL: &str = "holdfast.test/destroy=yes";
 /// Options that select the Kubernetes cluster and supply the commands that depend on its environment.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct KubernetesAccessOptions {
-    /// Context in the kubeconfig; nodes labelled holdfast.test/destroy=yes are drained and destroyed
+    /// Context in the kubeconfig; nodes labelled holdfast.test/destroy=yes are drained and destroyed [default: start
+    /// a cluster on this host]
     #[arg(long, value_name = "NAME")]
     pub context: Option<String>,
     /// Prefix that runs a command as root on a router between the nodes; empty if this host is the router
@@ -48,6 +51,9 @@ pub struct KubernetesAccessOptions {
     /// Without this option, no node is destroyed.
     #[arg(long, value_name = "COMMAND", requires = "context")]
     pub destroy: Option<String>,
+    /// Prefix for Helm and kubectl.
+    #[arg(skip)]
+    client: String,
 }
 
 /// Options of `kubernetes`.
@@ -102,13 +108,12 @@ pub(crate) fn run_scenarios(
     names: &[String],
 ) -> Result<Vec<OperationResult>> {
     let chosen = scenarios::named(names).map_err(Error::unmet)?;
-    let context = access.context.as_deref().ok_or_else(|| {
-        Error::unmet(format!(
-            "--context NAME is required, because this command destroys the nodes labelled {LABEL}"
-        ))
-    })?;
+    let nodes = chosen.iter().map(|scenario| scenario.nodes).max().unwrap_or(3);
+    let local = access.context.is_none().then(|| LocalCluster::start(nodes)).transpose()?;
+    let access = local.as_ref().map_or(access, |(_, access)| access);
     install_missing(&[("bird", "bird2"), ("ip", "iproute2")])?;
-    let release = HelmRelease::prepare(context, access, program, previous)?;
+    let release = HelmRelease::prepare(access, program, previous)?;
+    release.expect_nodes(nodes.into())?;
     let mut fixture = HelmChartFixture::open(release, access, sessions)?;
     if previous.is_some() {
         scenarios::upgrade_from_previous_release(&mut fixture)?;

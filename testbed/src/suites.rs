@@ -55,8 +55,6 @@ pub(crate) enum MachineUsage {
     Measures,
 }
 
-/// The suite that runs only if a Kubernetes cluster is specified.
-pub(crate) const KUBERNETES: &str = "kubernetes";
 /// The suites that run only with `--ci` or `--long`, or if `--only` names them.
 pub(crate) const ONLY_IN_CI: &[&str] = &[
     "fmt",
@@ -72,6 +70,7 @@ pub(crate) const ONLY_IN_CI: &[&str] = &[
     "lab",
     "monitoring",
     "image",
+    "kubernetes",
 ];
 
 /// The suites that run only with `--long`, or if `--only` names them.
@@ -302,7 +301,7 @@ pub(crate) const ALL: &[Suite] = &[
         run: bench::run,
     },
     Suite {
-        name: KUBERNETES,
+        name: "kubernetes",
         about: "the Helm chart on a real Kubernetes cluster: upgrade and pod loss with 200 sessions",
         load: MachineUsage::Measures,
         after: None,

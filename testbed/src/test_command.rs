@@ -15,7 +15,7 @@ use holdfast_host::toolchain;
 use holdfast_lab::cleanup;
 
 use crate::kubernetes;
-use crate::suites::{self, KUBERNETES, Suite, TestRunContext};
+use crate::suites::{self, Suite, TestRunContext};
 
 pub(crate) use progress::PassedSteps;
 
@@ -141,12 +141,6 @@ fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
             println!("`--ci` adds more cases, and these suites: {}.", suites::ONLY_IN_CI.join(", "));
         }
     }
-    if arguments.only.is_empty() && arguments.kubernetes.context.is_none() {
-        println!(
-            "The kubernetes suite was skipped. To run it, use `--context NAME` with a Kubernetes cluster \
-             whose nodes may be destroyed."
-        );
-    }
     let code = report::summarize(&results, start.elapsed());
     if !is_root() && arguments.only.is_empty() {
         println!(
@@ -181,8 +175,9 @@ impl Arguments {
     fn wants(&self, suite: &Suite) -> bool {
         match self.only.is_empty() {
             true if suites::ONLY_IN_LONG.contains(&suite.name) => self.long,
+            true if suite.name == "kubernetes" && self.kubernetes.context.is_some() => true,
             true if suites::ONLY_IN_CI.contains(&suite.name) => self.ci || self.long,
-            true => suite.name != KUBERNETES || self.kubernetes.context.is_some(),
+            true => true,
             false => self.only.iter().any(|name| name == suite.name),
         }
     }

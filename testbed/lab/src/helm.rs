@@ -1,4 +1,4 @@
-//! Downloads Helm 3, Helm 4 and kubectl from conda-forge, because Debian has no recent versions.
+//! Downloads Helm 3, Helm 4 and Kubernetes from conda-forge, because Debian has no recent versions.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,24 @@ use holdfast_host::apt::{cache_dir, install_missing};
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 
-/// The conda environments to install: name, packages, and the programs to take from each.
-const ENVIRONMENTS: [(&str, &[&str], CachedProgramNames); 2] = [
+/// A conda environment: its name, its packages, and the programs to take from it.
+type Environment = (&'static str, &'static [&'static str], CachedProgramNames);
+
+const SERVERS: Environment = (
+    "servers",
+    &["kubernetes-server ==1.34.3", "kubernetes-node ==1.34.3", "etcd", "coredns"],
+    &[
+        ("kube-apiserver", "kube-apiserver"),
+        ("kube-controller-manager", "kube-controller-manager"),
+        ("kube-scheduler", "kube-scheduler"),
+        ("kube-proxy", "kube-proxy"),
+        ("kubelet", "kubelet"),
+        ("etcd", "etcd"),
+        ("coredns", "coredns"),
+    ],
+);
+
+const ENVIRONMENTS: [Environment; 2] = [
     (
         "current",
         &["kubernetes-helm ==4.2.0", "kubernetes-client ==1.34.3"],
@@ -47,11 +63,31 @@ pub fn programs() -> Result<PathBuf> {
     if dir.is_dir() {
         return Ok(dir);
     }
+    let work = download(&ENVIRONMENTS)?;
+    pip(&work.join("python"), VALIDATOR)?;
+    publish(&work, dir)
+}
+
+/// Returns the directory with the programs of a control plane and its nodes, downloading them if needed.
+pub fn servers() -> Result<PathBuf> {
+    let dir = cache_dir().join("kubernetes-1.34.3");
+    if dir.is_dir() { Ok(dir) } else { publish(&download(&[SERVERS])?, dir) }
+}
+
+/// Another suite may have finished the same download first.
+fn publish(work: &Path, dir: PathBuf) -> Result<PathBuf> {
+    let moved = fs::rename(work, &dir)
+        .or_else(|error| if dir.is_dir() { fs::remove_dir_all(work) } else { Err(error) });
+    moved.map_err(|source| Error::io(&dir, source)).map(|()| dir)
+}
+
+/// Returns a new directory with the programs.
+fn download(environments: &[Environment]) -> Result<PathBuf> {
     install_missing(&[("python3", "python3"), ("pip3", "python3-pip")])?;
     let work = cache_dir().join(format!("helm-unfinished-{}", std::process::id()));
     let installer = work.join("installer");
     pip(&installer, INSTALLER)?;
-    for (name, packages, programs) in ENVIRONMENTS {
+    for &(name, packages, programs) in environments {
         let set = work.join(name);
         run(Command::new("python3")
             .args(["-c", INSTALL])
@@ -65,9 +101,7 @@ pub fn programs() -> Result<PathBuf> {
         fs::remove_dir_all(&set).map_err(|source| Error::io(&set, source))?;
     }
     fs::remove_dir_all(&installer).map_err(|source| Error::io(&installer, source))?;
-    pip(&work.join("python"), VALIDATOR)?;
-    fs::rename(&work, &dir).map_err(|source| Error::io(&dir, source))?;
-    Ok(dir)
+    Ok(work)
 }
 
 fn pip(dir: &Path, package: &str) -> Result<()> {

@@ -38,6 +38,7 @@ pub(crate) const SECRET: &str = "of the tunnels";
 #[derive(Debug)]
 pub(crate) struct HelmRelease {
     context: String,
+    client: String,
     namespace: String,
     programs: PathBuf,
     dir: tempfile::TempDir,
@@ -56,7 +57,6 @@ impl HelmRelease {
     /// namespace. If `previous` gives the previous release's binary, it is loaded too, and [`Self::install`]
     /// installs that release.
     pub(super) fn prepare(
-        context: &str,
         access: &KubernetesAccessOptions,
         program: &Path,
         previous: Option<&Path>,
@@ -71,7 +71,8 @@ impl HelmRelease {
             run(load.arg(&file))?;
         }
         let mut release = Self {
-            context: context.to_owned(),
+            context: access.context.clone().unwrap_or_default(),
+            client: access.client.clone(),
             namespace: format!("{NAMESPACE_PREFIX}{}", std::process::id()),
             programs: helm::programs()?,
             dir,
@@ -81,7 +82,6 @@ impl HelmRelease {
             storage_class: access.storage_class.clone(),
             nodes: BTreeMap::new(),
         };
-        release.expect_nodes(3)?;
         release.nodes = release.labelled_nodes()?;
         release.create_namespace()?;
         Ok(release)
@@ -215,7 +215,9 @@ impl HelmRelease {
     }
 
     fn program(&self, name: &str) -> Command {
-        Command::new(self.programs.join(name))
+        let mut command = super::isp_network::command(&self.client, "env");
+        command.arg(self.programs.join(name));
+        command
     }
 
     /// The node that a member's pod is on.

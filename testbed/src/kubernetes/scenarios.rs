@@ -17,6 +17,8 @@ use super::release::{HelmRelease, pod};
 pub(crate) struct Scenario {
     pub name: &'static str,
     pub about: &'static str,
+    /// How many Kubernetes nodes it needs.
+    pub nodes: u8,
     pub play: fn(&mut HelmChartFixture) -> Result<()>,
 }
 
@@ -24,37 +26,52 @@ pub(crate) struct Scenario {
 pub(crate) const ALL: &[Scenario] = &[
     Scenario {
         name: "call",
+        nodes: 3,
         about: "`helm test` places a call from inside the cluster",
         play: |stage| stage.measure("`helm test`", |stage| stage.release.test()),
     },
-    Scenario { name: "image", about: "`helm upgrade` to another image", play: image },
+    Scenario { name: "image", nodes: 3, about: "`helm upgrade` to another image", play: image },
     Scenario {
         name: "rollback",
+        nodes: 3,
         about: "`helm rollback` to the previous release",
         play: |stage| {
             stage
                 .measure("rollback", |stage| stage.release.roll_back().and_then(|()| stage.release.settle(3)))
         },
     },
-    Scenario { name: "pod", about: "delete a pod, once gracefully and once by force", play: pods },
+    Scenario { name: "pod", nodes: 3, about: "delete a pod, once gracefully and once by force", play: pods },
     Scenario {
         name: "configuration",
+        nodes: 3,
         about: "`helm upgrade` with a changed pool (reload), then with a key that needs a restart",
         play: configuration,
     },
-    Scenario { name: "secret", about: "change a subscriber's password in the Secret", play: secret },
+    Scenario {
+        name: "secret",
+        nodes: 3,
+        about: "change a subscriber's password in the Secret",
+        play: secret,
+    },
     Scenario {
         name: "drain",
+        nodes: 4,
         about: "drain each Kubernetes node that runs a member, one at a time",
         play: drain,
     },
-    Scenario { name: "grow", about: "scale from three members to five and back", play: grow },
+    Scenario { name: "grow", nodes: 5, about: "scale from three members to five and back", play: grow },
     Scenario {
         name: "node",
+        nodes: 4,
         about: "lose a Kubernetes node and its disk permanently, then replace the node",
         play: node,
     },
-    Scenario { name: "witness", about: "turn the last member into a witness and back", play: witness },
+    Scenario {
+        name: "witness",
+        nodes: 3,
+        about: "turn the last member into a witness and back",
+        play: witness,
+    },
 ];
 
 /// Returns the named scenarios, or all of them if `names` is empty.
@@ -166,7 +183,6 @@ fn witness(fixture: &mut HelmChartFixture) -> Result<()> {
 }
 
 fn drain(fixture: &mut HelmChartFixture) -> Result<()> {
-    fixture.release.expect_nodes(4)?;
     for member in 1..=3 {
         fixture.measure(&format!("the node of member {member} is drained"), |fixture| {
             let release = &fixture.release;
@@ -180,7 +196,6 @@ fn drain(fixture: &mut HelmChartFixture) -> Result<()> {
 }
 
 fn grow(fixture: &mut HelmChartFixture) -> Result<()> {
-    fixture.release.expect_nodes(5)?;
     for members in [5, 3] {
         fixture.measure(&format!("{members} members"), |fixture| {
             fixture.release.upgrade(|values| values["replicas"] = members.into())?;
@@ -195,11 +210,23 @@ fn node(fixture: &mut HelmChartFixture) -> Result<()> {
         println!("  skipped: --destroy COMMAND is missing");
         return Ok(());
     };
-    fixture.release.expect_nodes(4)?;
+    let claim = format!("data-{}", pod(2));
+    let volume = |release: &HelmRelease| {
+        release.kubectl(&["get", "pvc", &claim, "--output=jsonpath={.spec.volumeName}"])
+    };
+    let (node, old) = (fixture.release.node_of(2)?, volume(&fixture.release)?);
+    if fixture.release.kubectl(&["get", "pv", &old, "--output=jsonpath={.spec.nodeAffinity}"])?.is_empty() {
+        // Makes a network volume a local disk of the node.
+        let term = json!({ "matchExpressions": [{ "key": "kubernetes.io/hostname", "operator": "In", "values": [node] }] });
+        let patch = json!({ "spec": { "nodeAffinity": { "required": { "nodeSelectorTerms": [term] } } } });
+        fixture.release.kubectl(&["patch", "pv", &old, "--patch", &patch.to_string()])?;
+    }
     fixture.measure("a node is lost permanently", |fixture| {
-        let node = fixture.release.node_of(2)?;
         run(&mut isp_network::command(&destroy, &node))?;
         fixture.release.upgrade(|values| values["lostNodes"] = json!([node]))?;
         fixture.release.settle(3)
+    })?;
+    expect_that(volume(&fixture.release)? != old, || {
+        format!("the member still has the volume {old} of the lost node")
     })
 }

@@ -1,4 +1,4 @@
-//! Tests the Helm chart on a real Kubernetes cluster, if one is specified.
+//! Tests the Helm chart on a real Kubernetes cluster.
 
 use holdfast_host::Error;
 use holdfast_lab::node_program::{PREVIOUS_RELEASE, build_release};
