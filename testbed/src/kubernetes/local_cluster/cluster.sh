@@ -31,13 +31,14 @@ hierarchies() { awk '$3 ~ /^cgroup2?$/ { print $2 }' /proc/mounts; }
 
 control() {
     isolate control
-    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=kubernetes -keyout server.key -out server.crt \
-        -addext "subjectAltName=IP:$control,IP:10.96.0.1,DNS:kubernetes.default.svc" 2>/dev/null
+    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.crt
+    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=kubernetes -keyout server.key -out server.crt -CA ca.crt -CAkey ca.key \
+        -addext basicConstraints=CA:FALSE -addext "subjectAltName=IP:$control,IP:10.96.0.1,DNS:kubernetes.default.svc"
     token=$(openssl rand -hex 16)
     (umask 077 && echo "$token,admin,admin,system:masters" >tokens.csv && cat >kubeconfig) <<YAML
 apiVersion: v1
 kind: Config
-clusters: [{name: test, cluster: {server: "https://$control:6443", certificate-authority: $dir/server.crt}}]
+clusters: [{name: test, cluster: {server: "https://$control:6443", certificate-authority: $dir/ca.crt}}]
 users: [{name: test, user: {token: "$token"}}]
 contexts: [{name: test, context: {cluster: test, user: test}}]
 current-context: test
@@ -51,7 +52,7 @@ YAML
         --service-account-signing-key-file=server.key --kubelet-preferred-address-types=InternalIP \
         --feature-gates=SizeBasedListCostEstimate=false
     await kubectl "$admin" get --raw /readyz
-    start kube-controller-manager "$admin" --leader-elect=false --root-ca-file=server.crt \
+    start kube-controller-manager "$admin" --leader-elect=false --root-ca-file=ca.crt \
         --service-account-private-key-file=server.key --flex-volume-plugin-dir=/var/lib/plugins
     start kube-scheduler "$admin" --leader-elect=false
     cat >Corefile <<COREDNS
