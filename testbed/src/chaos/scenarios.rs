@@ -628,6 +628,12 @@ pub(crate) const ALL: &[Scenario] = &[
         play: host_state::damage_each,
     },
     Scenario {
+        name: "host-link",
+        about: "set the TUN interface down on all nodes, then turn forwarding off on one",
+        needs: LabRequirement::Radius,
+        play: host_state::damage_some,
+    },
+    Scenario {
         name: "verify",
         about: "holdfast verify finds a pool that the core drops and a closed accounting port, and ignores an ICMP rate limit",
         needs: LabRequirement::Radius,

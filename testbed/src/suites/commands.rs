@@ -24,8 +24,18 @@ const WITH_L2TPV3: &[&str] =
 const NO_QUORUM_OF_FIVE: &[&str] = &["chaos", "no-quorum-long", "--nodes", "5"];
 const NO_QUORUM_L2TPV3: &[&str] = &["chaos", "no-quorum", "--l2tpv3", "udp"];
 const DEFAULT_CHAOS: &[&str] = &["chaos", "kill-owner", "power", "partition-owner"];
-const CI_CHAOS: &[&str] =
-    &["burst-kill", "lost-limit", "core-link", "radius-kill", "no-quorum", "ipsec", "mppe", "ethernet"];
+const CI_CHAOS: &[&str] = &[
+    "burst-kill",
+    "lost-limit",
+    "core-link",
+    "radius-kill",
+    "no-quorum",
+    "ipsec",
+    "mppe",
+    "ethernet",
+    "host-link",
+    "verify",
+];
 /// No check depends on the resolution of the data gaps, and a ping every millisecond would keep a core busy.
 const LIGHT_LOAD: &[&str] = &["--sessions", "200", "--ping-ms", "10"];
 /// The fault scenario with 60,000 tunnels, which needs more CPU time than all others together.

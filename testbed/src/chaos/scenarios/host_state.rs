@@ -40,8 +40,7 @@ enum Outcome {
 
 pub(crate) fn damage_each(fixture: &mut ChaosFixture) -> Result<()> {
     install_missing(&[("nft", "nftables")])?;
-    let config = Config::load_alone(&fixture.bed.node(1)?.config_file())
-        .map_err(|error| Error::Unmet(error.to_string()))?;
+    let config = config(fixture)?;
     let listed =
         desired(&TunConfig::of(&config), &config).into_iter().map(|item| damage_of(item, &config.tun.name));
     for damage in listed.chain(unlisted(&config.tun.name)) {
@@ -54,6 +53,18 @@ pub(crate) fn damage_each(fixture: &mut ChaosFixture) -> Result<()> {
         play(fixture, &damage, &all)?;
     }
     without_tun(fixture, &config.tun.name)
+}
+
+/// One case of each outcome, which is short enough for CI.
+pub(crate) fn damage_some(fixture: &mut ChaosFixture) -> Result<()> {
+    let (tun, all) = (config(fixture)?.tun.name, Vec::from_iter(fixture.bed.nodes.keys().copied()));
+    play(fixture, &damage_of(HostItem::Link, &tun), &all)?;
+    let victim = fixture.owner()?;
+    play(fixture, &damage_of(HostItem::Ipv4Forwarding, &tun), &[victim])
+}
+
+fn config(fixture: &mut ChaosFixture) -> Result<Config> {
+    Config::load_alone(&fixture.bed.node(1)?.config_file()).map_err(|error| Error::Unmet(error.to_string()))
 }
 
 fn damage_of(item: HostItem, tun: &str) -> Damage {
