@@ -9,7 +9,7 @@ use holdfast_aaa::radius::client::{EndpointSettings, Health, RadiusRequest, Serv
 use holdfast_aaa::radius::request::{NasIdentity, RequestContent};
 use holdfast_api::VerifiedItem;
 use holdfast_api::VerifyResult::{Failed, Passed, Untested};
-use holdfast_config::Config;
+use holdfast_config::{Config, Requirement};
 use holdfast_radius_client::{RadiusHandle, RadiusOutcome};
 
 /// FreeRADIUS delays a rejection by a second.
@@ -30,7 +30,12 @@ pub(super) fn check(config: &Config, daemon: Option<&RadiusHandle>) -> Vec<Verif
     for endpoint in std::mem::take(&mut settings.endpoints) {
         let login = (endpoint.purpose == Access).then_some(Question::Login);
         for question in login.into_iter().chain([Question::Status]) {
-            settings.endpoints.push(EndpointSettings { group: asked.len().to_string(), ..endpoint.clone() });
+            let mut own = EndpointSettings { group: asked.len().to_string(), ..endpoint.clone() };
+            if question == Question::Status {
+                // FreeRADIUS before 3.2.5 does not sign this reply, which grants nothing.
+                own.message_authenticator = Requirement::No;
+            }
+            settings.endpoints.push(own);
             asked.push((endpoint.address, endpoint.purpose, question));
         }
     }
