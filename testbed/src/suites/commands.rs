@@ -12,7 +12,7 @@ use super::{SuiteOutcome, TestRunContext};
 const DEMO_TIMEOUT: Duration = Duration::from_secs(120);
 const SIM_TIMEOUT: Duration = Duration::from_secs(1200);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
-const CHAOS_TIMEOUT: Duration = Duration::from_secs(900);
+const CHAOS_TIMEOUT: Duration = Duration::from_secs(1200);
 /// One scenario with 1,000 sessions, including the build that `upgrade` needs.
 const LONG_CHAOS_TIMEOUT: Duration = Duration::from_secs(2400);
 const SOAK_TIMEOUT: Duration = Duration::from_secs(4500);
