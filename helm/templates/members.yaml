@@ -173,8 +173,9 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # Keep the routes announced until the member has handed over its tunnels.
-                command: [/usr/bin/holdfast, shutdown, --in-turn, --patience={{ $patience }}s]
+                # Keep the routes announced until the member has handed over its tunnels. This hook stops
+                # nothing, because a daemon that exits before SIGTERM would kill the hook in its own container.
+                command: [/usr/bin/holdfast, anycast, wait-for-exit]
           # BIRD runs as root for the BGP port and for BFD packets. It has only the capabilities listed here.
           securityContext:
             runAsUser: 0

@@ -408,6 +408,10 @@ enum AnycastCommand {
         #[arg(long, value_name = "FILE", default_value = STANDARD_FILE)]
         config: PathBuf,
     },
+    /// Wait until the daemon has exited, without stopping it
+    ///
+    /// Run this command before BIRD stops, so that the routes stay until the node has handed over its tunnels.
+    WaitForExit(NodeArgs),
 }
 
 /// Selects the node to connect to. The default is the socket in `HOLDFAST_API__SOCKET`, the standard socket,
@@ -497,6 +501,9 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::Radius(args)) => radius::run(&args),
         Some(Command::Call(args)) => call::run(args),
         Some(Command::Anycast(AnycastCommand::Watch { config })) => setup::anycast::watch(&config),
+        Some(Command::Anycast(AnycastCommand::WaitForExit(node))) => {
+            shutdown::wait_for_exit(&node, std::time::Duration::MAX)
+        }
         Some(Command::Status { counters, node, json }) => status::status(&node, counters, json),
         Some(Command::Tunnels { node, format }) => tunnels::tunnels(&node, format),
         Some(Command::Pseudowires { node, format }) => pseudowires::list(&node, format),

@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_api::frontend::human;
-use holdfast_api::{ClientError, ErrorCode, Reply, Request, RequestOptions};
+use holdfast_api::{Client, ClientError, ErrorCode, Reply, Request, RequestOptions};
 use holdfast_daemon::commands::shutdown::ALREADY_STOPPING;
 
 use super::cluster::wait_for_turn::{self, LockTimeoutArgs, WaitOutcome};
@@ -34,8 +34,7 @@ pub(super) fn in_turn(node: &NodeArgs, timeout: LockTimeoutArgs, json: bool) -> 
     // A node that is not running is an error, after which the systemd unit tries the standard socket.
     socket_selection::connect(node)?;
     match stop_in_turn(node, timeout, json) {
-        // In Kubernetes, SIGTERM often comes first, and BIRD's container ends as soon as this command does.
-        Err(CliError::Client(error)) if means_stopping(&error) => wait_for_exit(node, json),
+        Err(CliError::Client(error)) if means_stopping(&error) => follow_other_stop(node, json),
         result => result,
     }
 }
@@ -62,15 +61,21 @@ fn means_stopping(error: &ClientError) -> bool {
     }
 }
 
-/// Waits for a node that something else has stopped. What became of its sessions is unknown.
-fn wait_for_exit(node: &NodeArgs, json: bool) -> Result<(), CliError> {
-    let start = Instant::now();
-    while !matches!(socket_selection::connect(node), Err(CliError::Client(ClientError::NoDaemon(_)))) {
-        if start.elapsed() >= SHUTDOWN_TIMEOUT {
+/// Returns as soon as the node does not run.
+pub(super) fn wait_for_exit(node: &NodeArgs, timeout: Duration) -> Result<(), CliError> {
+    let (socket, start) = (socket_selection::socket(node)?, Instant::now());
+    while !matches!(Client::connect(&socket), Err(ClientError::NoDaemon(_))) {
+        if start.elapsed() >= timeout {
             return Err(still_running());
         }
         sleep(EXIT_POLL_INTERVAL);
     }
+    Ok(())
+}
+
+/// Waits for a node that something else has stopped. What became of its sessions is unknown.
+fn follow_other_stop(node: &NodeArgs, json: bool) -> Result<(), CliError> {
+    wait_for_exit(node, SHUTDOWN_TIMEOUT)?;
     if json {
         let report = serde_json::json!({ "sessions": null, "disconnected": null, "forced": false });
         return output::print_json(&report);

@@ -13,6 +13,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_io::clock;
 use holdfast_members::Members;
+use holdfast_members::failback_timing::RebalanceScope;
 use holdfast_members::peers::revocation::Revocation;
 use holdfast_members::placement::plan_moves;
 use holdfast_protocol::Group;
@@ -20,6 +21,7 @@ use holdfast_table::ProposalReplyTarget;
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
+use super::handover::Share;
 use super::{frozen_queries, handover, leader_commands, rolling_restart, status};
 use crate::backend::ProcessState;
 use crate::commands::shutdown;
@@ -158,7 +160,7 @@ pub(crate) async fn move_groups(
         _ => None,
     };
     let must_have = match operation {
-        ClusterOperation::Undrain { node } => Some(node),
+        ClusterOperation::Undrain { node } => Some(Share { node, among: RebalanceScope::FitMembers }),
         _ => None,
     };
     handover::transfer_groups(shared, members, moves, drained, must_have).await
@@ -170,13 +172,14 @@ pub(crate) async fn move_groups(
 pub(crate) async fn move_first_share(shared: &NodeHandles, members: &Members) -> Result<u32, ApiError> {
     let node = shared.table.published().me();
     let is_voter = members.group().voters.contains(&node);
-    let moves = plan_moves(&shares(shared), &members.serving_voters(), None, Some(node));
+    let share = Share { node, among: RebalanceScope::AllMembers };
+    let moves = share.missing(shared, members);
     match (is_voter, moves.is_empty()) {
         (false, _) => Err(ApiError::new(ErrorCode::Unavailable, "this node is not a voter yet")),
         (true, true) => Ok(0),
         (true, false) => {
             eligible_owners(members, None, Some(node))?;
-            handover::transfer_groups(shared, members, moves, None, Some(node)).await
+            handover::transfer_groups(shared, members, moves, None, Some(share)).await
         }
     }
 }

@@ -21,8 +21,10 @@ use holdfast_io::clock;
 use holdfast_io::tasks::Task;
 use holdfast_lns::handover_timing::{FINISH_TIMEOUT, HandoverPhase, HandoverProgress, TRANSFER_TIMEOUT};
 use holdfast_members::Members;
+use holdfast_members::failback_timing::RebalanceScope;
 use holdfast_members::peers::Frame;
 use holdfast_members::pending_handovers::{HandoverMessage, HandoverRequest};
+use holdfast_members::placement::{GroupsByNewOwner, plan_moves};
 use holdfast_protocol::Group;
 use holdfast_table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
@@ -70,31 +72,44 @@ async fn serve_requests(shared: &Arc<NodeHandles>, requests: &mut Receiver<Hando
     }
 }
 
+/// The even share of one node.
+pub(crate) struct Share {
+    pub(crate) node: NodeId,
+    pub(crate) among: RebalanceScope,
+}
+
+impl Share {
+    /// The moves that complete the share now.
+    pub(crate) fn missing(&self, shared: &NodeHandles, members: &Members) -> GroupsByNewOwner {
+        let owners = match self.among {
+            RebalanceScope::AllMembers => members.serving_voters(),
+            RebalanceScope::FitMembers => members.eligible_owners(None),
+        };
+        plan_moves(&shares(shared), &owners, None, Some(self.node))
+    }
+}
+
 /// Moves groups from their current owners to the new owners in `moves`, waits for completion, and returns the
 /// number of groups.
 ///
-/// The node `drained` also gives up the leadership. If a group planned for `must_have` goes to another node,
-/// it is moved again, because some members may not have learned yet that `must_have` is serving.
+/// The node `drained` also gives up the leadership. The share `must_have` is completed even if the owners choose
+/// other nodes, because they may not have learned yet that its node is serving.
 pub(crate) async fn transfer_groups(
     shared: &NodeHandles,
     members: &Members,
-    moves: BTreeMap<NodeId, Vec<u32>>,
+    moves: GroupsByNewOwner,
     drained: Option<NodeId>,
-    must_have: Option<NodeId>,
+    must_have: Option<Share>,
 ) -> Result<u32, ApiError> {
     let published = shared.table.published();
     let mut here = PlannedOwners::new();
     let mut remote: BTreeMap<(NodeId, NodeId), Vec<Group>> = BTreeMap::new();
-    let mut left: Vec<(Group, NodeId, NodeId)> = Vec::new();
-    for (to, groups) in moves {
-        for group in groups.into_iter().filter_map(Group::from_record) {
-            let from = published.owner(group);
-            left.push((group, from, to));
-            if from == published.me() {
-                here.insert(group, to);
-            } else {
-                remote.entry((from, to)).or_default().push(group);
-            }
+    let mut left = with_owners(shared, moves);
+    for &(group, from, to) in &left {
+        if from == published.me() {
+            here.insert(group, to);
+        } else {
+            remote.entry((from, to)).or_default().push(group);
         }
     }
     let count = left.len() as u32;
@@ -111,12 +126,19 @@ pub(crate) async fn transfer_groups(
     let until = Instant::now() + FINISH_TIMEOUT + TRANSFER_TIMEOUT + OWNER_TIMEOUT_MARGIN;
     let is_left = |(group, from, to): &(Group, NodeId, NodeId)| {
         let owner = published.owner(*group);
-        owner == *from || (must_have == Some(*to) && owner != *to)
+        owner == *from || (must_have.is_some() && owner != *to)
     };
     left.retain(is_left);
     while !left.is_empty() && Instant::now() < until {
         sleep(POLL_INTERVAL).await;
         left.retain(is_left);
+    }
+    // The groups that went to a third node may be all that it has.
+    if let Some(share) = must_have.filter(|_| !left.is_empty()) {
+        left = with_owners(shared, share.missing(shared, members));
+        if left.is_empty() && !members.eligible_owners(None).contains(&share.node) {
+            return Err(stopped_meanwhile(share.node));
+        }
     }
     if !left.is_empty() {
         tracing::warn!(
@@ -130,6 +152,15 @@ pub(crate) async fn transfer_groups(
         transfer_leadership_from(shared, members, drained).await;
     }
     Ok(count)
+}
+
+/// Returns each group with its present and its new owner.
+fn with_owners(shared: &NodeHandles, moves: GroupsByNewOwner) -> Vec<(Group, NodeId, NodeId)> {
+    let each = |(to, groups): (NodeId, Vec<u32>)| {
+        let groups = groups.into_iter().filter_map(Group::from_record);
+        groups.map(move |group| (group, shared.table.published().owner(group), to))
+    };
+    moves.into_iter().flat_map(each).collect()
 }
 
 /// Returns a warning if a drained node owns groups again, because of another command or a failover.
@@ -158,15 +189,18 @@ async fn move_without_handover(
     }
     for (to, groups) in by_owner {
         if !members.can_own(to) {
-            let text = format!(
-                "node {to}, which was chosen to take over tunnel groups, is stopping or unresponsive; run \
-                 the command again"
-            );
-            return Err(ApiError::new(ErrorCode::Unavailable, text));
+            return Err(stopped_meanwhile(to));
         }
         propose(shared, Move { groups, to: to.get() }).await?;
     }
     Ok(())
+}
+
+fn stopped_meanwhile(node: NodeId) -> ApiError {
+    let text = format!(
+        "node {node}, which was chosen to take over tunnel groups, is stopping or unresponsive; run the command again"
+    );
+    ApiError::new(ErrorCode::Unavailable, text)
 }
 
 /// Makes a drained node transfer the leadership, if it is the leader.

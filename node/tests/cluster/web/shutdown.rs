@@ -89,6 +89,20 @@ fn shutdown_in_turn_waits_for_a_node_that_is_already_stopping() {
     assert_eq!(in_turn.end(), Some(0));
 }
 
+#[test]
+fn wait_for_exit_outlasts_the_node_and_does_not_stop_it() {
+    let cluster = TestCluster::new();
+    configure(&cluster, &[1], "");
+    let node = cluster.start(1);
+    cluster.until_balanced(1, &[1]);
+    let wait = || Process::start(&mut cluster.command(&["anycast", "wait-for-exit", "--config", "1.toml"]));
+    let mut waiting = wait();
+    SingleCallLac::dial(&cluster, 1, 1).until_up();
+    assert_eq!(waiting.status(), None);
+    node.stop(Signal::SIGTERM);
+    assert_eq!([waiting, wait()].map(Process::end), [Some(0); 2]);
+}
+
 fn assert_stops(flags: &[&str], outcome: &str) {
     let cluster = TestCluster::new();
     let (first, _line) = survivor(&cluster);
