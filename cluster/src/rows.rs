@@ -219,6 +219,7 @@ impl WithheldCause {
             Self::PoolExhausted => "pool_exhausted",
             Self::InUse => "in_use",
             Self::Mtu => "mtu",
+            Self::NoIpv4 => "no_ipv4",
         }
     }
 }

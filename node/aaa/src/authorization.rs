@@ -72,7 +72,7 @@ pub fn authorize<'c>(
         fixed_networks::route_netmask(space, &own, profile);
         fixed_networks::check(profile, &own)?;
     }
-    match profile.withheld.last() {
+    match profile.last_withheld_ipv6() {
         Some(last) if profile.ipv4.is_none() && !profile.has_ipv6() => {
             Err(Refusal::NothingLeft(last.value.clone(), last.detail.clone()))
         }

@@ -1,5 +1,6 @@
 //! Applies the address families and default pools of `[login]` and `[[lac]]` to an accepted subscriber's profile.
 
+use holdfast_cluster::records::WithheldCause;
 use holdfast_config::{AddressSpace, DefaultPools, PoolConfig};
 use holdfast_lns::rows::ipv6::PrefixKind;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
@@ -57,7 +58,12 @@ pub(crate) fn apply_defaults<'c>(
     let is_unassigned = profile.ipv4 == Some(AddressAssignment::Pool(None));
     if !login.ipv4 || (is_unassigned && (profile.declines_ipv4 || has_no_pool)) {
         (profile.ipv4, profile.network) = (None, None);
-        profile.routes.retain(|route| matches!(route.net, IpNet::V6(_)));
+    }
+    if profile.ipv4.is_none() {
+        let routes = Vec::from_iter(profile.routes.extract_if(.., |route| matches!(route.net, IpNet::V4(_))));
+        for route in routes.into_iter().filter(|_| login.ipv4) {
+            profile.withhold(WithheldCause::NoIpv4, route.net, "the session has no IPv4");
+        }
     }
     let has_ipv6 = profile.has_ipv6();
     match &mut profile.ipv4 {

@@ -44,7 +44,7 @@ impl Ipv6Diagnosis {
 pub struct WithheldValue {
     /// The address, prefix or route, the pool's name, or the attribute's name if its value is unreadable.
     pub value: String,
-    /// `invalid`, `limit`, `unknown_pool`, `pool_exhausted`, `in_use` or `mtu`.
+    /// `invalid`, `limit`, `unknown_pool`, `pool_exhausted`, `in_use`, `mtu` or `no_ipv4`.
     pub cause: String,
     /// Human-readable reason.
     pub detail: String,
@@ -56,6 +56,7 @@ impl WithheldValue {
         let Self { value, detail, .. } = self;
         match self.cause.as_str() {
             "mtu" => format!("IPv6 is withheld: {detail}"),
+            "no_ipv4" => format!("the IPv4 route {value} is withheld: {detail}"),
             "unknown_pool" | "pool_exhausted" => {
                 format!("the IPv6 prefix from the pool {value} is withheld: {detail}")
             }
@@ -73,6 +74,7 @@ impl WithheldValue {
             "in_use" => {
                 "Make sure that no other account has this network, and then let the subscriber reconnect."
             }
+            "no_ipv4" => "Give the account an IPv4 address, or remove the route.",
             "mtu" => "Raise the MRU in the CPE, or the Framed-MTU in RADIUS, to at least 1280.",
             _ => {
                 "Correct the account, check it with \"holdfast radius test\", and then let the subscriber reconnect."

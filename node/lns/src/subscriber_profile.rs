@@ -29,7 +29,7 @@ pub struct SubscriberProfile {
     pub ipv4: Option<AddressAssignment>,
     /// The sources of the IPv6 prefixes and single addresses.
     pub prefixes: Vec<(PrefixKind, PrefixAssignment)>,
-    /// The IPv6 values that cannot be applied.
+    /// The IPv6 values that cannot be applied, and the IPv4 routes of a session without IPv4.
     pub withheld: Vec<Withheld>,
     /// Whether a policy has `ipv4 = false`.
     pub declines_ipv4: bool,
@@ -98,6 +98,11 @@ impl SubscriberProfile {
     /// Records an IPv6 value that the session does not get.
     pub fn withhold(&mut self, cause: WithheldCause, value: impl ToString, detail: impl Into<String>) {
         self.withheld.push(Withheld { cause: cause.into(), value: value.to_string(), detail: detail.into() });
+    }
+
+    /// The value whose loss may have left the session without IPv6.
+    pub fn last_withheld_ipv6(&self) -> Option<&Withheld> {
+        self.withheld.iter().rfind(|it| it.cause() != WithheldCause::NoIpv4)
     }
 
     /// Removes and records each fixed IPv6 prefix and route against which there is an `objection`.

@@ -18,6 +18,8 @@ use holdfast_aaa::radius::request::{NasIdentity, ReportedSessionInfo, RequestCon
 use holdfast_aaa::{LocalUsers, Policies};
 use holdfast_api::frontend::human;
 use holdfast_api::frontend::why_summary::quota;
+use holdfast_api::{Reply, Request};
+use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{Config, LocalUse, RadiusHost, STANDARD_FILE};
 use holdfast_io::clock;
@@ -33,9 +35,11 @@ use holdfast_telemetry::dates::{self, WallTime};
 use holdfast_telemetry::names;
 use md5::{Digest, Md5};
 
+use super::NodeArgs;
 use super::output::text_table::Align::Left;
 use super::output::text_table::TextTable;
 use super::output::{self, BufferedStdout};
+use super::request::request_reply;
 use super::{CliError, password_input};
 
 const PASSWORD_VARIABLE: &str = "HOLDFAST_RADIUS_PASSWORD";
@@ -137,7 +141,7 @@ pub(super) fn run(args: &RadiusArgs) -> Result<(), CliError> {
             policies: &Policies::of(&config),
             settings: &config.aaa.attributes,
             time: WallTime { unix_s: clock::unix().as_secs(), zone: dates::local_offset },
-            ..AttributeContext::default()
+            table_version: table_version(&config),
         },
     };
     let packet = Packet::parse(&bytes).expect("the client has parsed it");
@@ -152,6 +156,20 @@ pub(super) fn run(args: &RadiusArgs) -> Result<(), CliError> {
             report.reason
         )))),
         Verdict::Accepted | Verdict::Switched => Ok(()),
+    }
+}
+
+/// Logins get less until an upgrade is finalized. Without a running node, the answer is that for a new cluster.
+fn table_version(config: &Config) -> u32 {
+    let node = NodeArgs { socket: Some(config.api.socket.clone()), ..NodeArgs::default() };
+    match request_reply(&node, Request::Status { counters: false }) {
+        Ok(Reply::Status(ref status)) if let Some(pending) = &status.finalization => {
+            output::print_stderr(
+                "the upgrade is not finalized, so the answer may change with its finalization",
+            );
+            pending.table_version
+        }
+        _ => COMMAND_VERSION,
     }
 }
 

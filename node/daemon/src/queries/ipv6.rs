@@ -2,7 +2,7 @@
 
 use holdfast_api::frontend::human;
 use holdfast_api::{Condition, ConditionCode, Ipv6Diagnosis, WithheldValue};
-use holdfast_cluster::records::{SessionRow, Withheld};
+use holdfast_cluster::records::{SessionRow, Withheld, WithheldCause};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows;
 use holdfast_members::diagnostic_queries::SessionDiagnostics;
@@ -45,6 +45,7 @@ pub(super) fn conditions(shared: &NodeHandles) -> impl Iterator<Item = Condition
         let example = report(row.grant.withheld().iter().find(|withheld| group.has(withheld))?);
         let subscribers = group.sessions as u64;
         let what = match group.pool.as_str() {
+            "" if group.cause == WithheldCause::NoIpv4 => "an IPv4 route is missing".to_owned(),
             "" => "some IPv6 is missing".to_owned(),
             pool => format!("an IPv6 prefix is missing, because the pool {pool} was exhausted,"),
         };

@@ -79,7 +79,7 @@ pub(crate) fn grant(
     let assigned = ipv6_prefixes::assign(shared, claim, displaced.flatten(), &mut granted);
     ipv6_prefixes::report_withheld(shared, ids.0, &granted, &span);
     let is_empty = address.is_none() && assigned.prefixes.is_empty() && !granted.has_ipv6_routes();
-    if let Some(last) = granted.withheld.last().filter(|_| is_empty) {
+    if let Some(last) = granted.last_withheld_ipv6().filter(|_| is_empty) {
         let (counter, why) = match last.cause() {
             WithheldCause::InUse => (Counter::AddressTaken, Why::AddressInUse),
             _ => (Counter::PoolExhausted, Why::NoFreeAddress),

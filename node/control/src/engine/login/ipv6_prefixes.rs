@@ -120,8 +120,12 @@ pub(crate) fn report_withheld(
         let _span = span();
         let [user, value, why] =
             [&profile.user, &withheld.value, &withheld.detail].map(|text| names::printable(text));
-        shared.metrics.count(Counter::PrefixExhausted);
-        throttled!(of shared.lac(tunnel) => warn, %user, %value, "no IPv6 prefix: {why}");
+        if withheld.cause() == WithheldCause::NoIpv4 {
+            throttled!(of shared.lac(tunnel) => warn, %user, %value, "no IPv4 route: {why}");
+        } else {
+            shared.metrics.count(Counter::PrefixExhausted);
+            throttled!(of shared.lac(tunnel) => warn, %user, %value, "no IPv6 prefix: {why}");
+        }
     }
 }
 
