@@ -267,6 +267,7 @@ impl Client {
         let alike =
             candidates.iter().take_while(|(rank, _)| (rank.0, rank.1, rank.2) == (best.0, best.1, best.2));
         let alike = alike.map(|(_, id)| *id);
+        let passed_over = Vec::from_iter(candidates.iter().map(|(_, id)| *id).skip(alike.clone().count()));
         match alike.clone().find(has_capacity) {
             Some(id) => self.start_attempt(now, random, token, id),
             None => {
@@ -277,6 +278,7 @@ impl Client {
                 self.enqueue(now, random, token, shortest);
             }
         }
+        passed_over.into_iter().for_each(|id| self.probe_unused(now, random, id));
     }
 
     fn is_tls(&self, id: EndpointId) -> bool {

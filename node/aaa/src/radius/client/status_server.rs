@@ -1,4 +1,4 @@
-//! Probes unresponsive servers with Status-Server (RFC 5997), if they are configured for it. Each probe has a new
+//! Probes unresponsive servers with Status-Server (RFC 5997), if they are configured for it or get no trial request. Each probe has a new
 //! identifier and authenticator, and is never retransmitted.
 
 use std::time::Duration;
@@ -43,12 +43,29 @@ impl Client {
         let Some(interval) = endpoint.settings.status_interval else {
             return;
         };
-        if let Some(earlier) = endpoint.probe.take() {
-            endpoint.release(earlier);
-        }
         let at = now + interval;
         endpoint.probe_at = Some(at);
         self.timers.insert((at, ClientTimer::Probe(id)));
+        self.replace_probe(now, random, id);
+    }
+
+    /// Probes a dead server that is due for a trial, but gets no request because a preferred server answers.
+    pub(super) fn probe_unused(&mut self, now: Duration, random: Random<'_>, id: EndpointId) {
+        let Some(endpoint) = self.endpoints.get_mut(&id) else { return };
+        let dead_time = endpoint.settings.status_interval.is_none().then_some(endpoint.settings.dead_time);
+        let last_sent = endpoint.probe.and_then(|slot| endpoint.open.get(&slot)).map(|probe| probe.sent_at);
+        let is_due = last_sent.is_none_or(|at| now >= at + endpoint.settings.dead_time);
+        if is_due && endpoint.health.may_be_tried(now, dead_time) {
+            self.replace_probe(now, random, id);
+        }
+    }
+
+    fn replace_probe(&mut self, now: Duration, random: Random<'_>, id: EndpointId) {
+        if let Some(endpoint) = self.endpoints.get_mut(&id)
+            && let Some(earlier) = endpoint.probe.take()
+        {
+            endpoint.release(earlier);
+        }
         let slot = self.send_status(now, random, id);
         if let Some(endpoint) = self.endpoints.get_mut(&id) {
             endpoint.probe = slot;
