@@ -35,7 +35,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "The cluster has no leader: established sessions continue, but new calls fail"
+          summary: "The cluster has no leader: new calls fail, and established sessions end at the isolation limit"
           description: "Start the other members, or repair the network between the members. Unless a node rides through, LACs give up their tunnels after about 31 seconds."
       - alert: HoldfastRidingThrough
         expr: holdfast_ride_through_remaining_seconds > 0

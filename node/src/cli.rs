@@ -416,7 +416,7 @@ enum AnycastCommand {
 
 /// Selects the node to connect to. The default is the socket in `HOLDFAST_API__SOCKET`, the standard socket,
 /// or the socket of the `--dev` node.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 struct NodeArgs {
     /// Connect to this control socket [default: /run/holdfast/holdfast.sock, else the socket of `run --dev`]
     #[arg(long, value_name = "PATH", conflicts_with_all = ["config", "dev", "data"])]

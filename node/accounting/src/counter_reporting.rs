@@ -308,6 +308,13 @@ impl CounterCheckpoint {
         self.reports.count(acct_session_id, self.counted(ids, acct_session_id)).sum()
     }
 
+    /// Tells the other members what this node has forwarded for sessions that have just ended. Blocks.
+    pub fn report_ended<'a>(&self, sessions: impl Iterator<Item = (SessionIds, &'a str)>) {
+        let Some(members) = &self.common.members else { return };
+        let used = sessions.filter(|(ids, id)| self.own_totals(*ids, id) != TrafficTotals::default());
+        members.report_early(&Vec::from_iter(used.map(|(_, id)| id.to_owned())));
+    }
+
     /// Runs a round in each interval, and in between when a member has connected.
     pub async fn keep(self: Arc<Self>) {
         loop {

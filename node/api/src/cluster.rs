@@ -61,6 +61,8 @@ pub struct ClusterStatus {
     /// ID of the Raft leader of the session table; 0 if no leader is known, in which case nothing can be changed.
     #[schema(value_type = u64)]
     pub leader: NodeId,
+    /// What subscribers get from the responding node.
+    pub service: super::Service,
     /// Current Raft term.
     pub term: u64,
     /// Format version of the session table's commands and rows. It rises when an upgrade is finalized.
@@ -87,6 +89,26 @@ pub struct ClusterStatus {
     pub conditions: Vec<super::Condition>,
     /// Every configured `[[member]]`, plus any other member of the Raft group.
     pub nodes: Vec<NodeStatus>,
+}
+
+impl ClusterStatus {
+    /// The members with the tunnels and sessions that they serve. Without a quorum, ownership means nothing: each
+    /// running member forwards for all sessions, or for none.
+    pub fn serving(&self) -> Vec<NodeStatus> {
+        let total = |of: fn(&NodeStatus) -> u64| self.nodes.iter().map(of).sum();
+        let serving = |node: &NodeStatus| {
+            let (tunnels, sessions) = match node.state == "silent" || node.witness || !self.service.forwards()
+            {
+                _ if !self.service.is_last_known() || self.leader != NodeId::NONE => {
+                    (node.tunnels, node.sessions)
+                }
+                true => (0, 0),
+                false => (total(|it| it.tunnels), total(|it| it.sessions)),
+            };
+            NodeStatus { tunnels, sessions, ..node.clone() }
+        };
+        self.nodes.iter().map(serving).collect()
+    }
 }
 
 /// A node certificate that was revoked because its key was compromised.

@@ -134,6 +134,16 @@ impl ConditionCode {
         Self::SwitchingFailing,
     ];
 
+    /// Problems that end when they turn into a worse one of the same node and subject.
+    const WORSENING: [(Self, Self); 6] = [
+        (Self::RidingThrough, Self::NoRideThrough),
+        (Self::DiskLow, Self::DiskFull),
+        (Self::Stalling, Self::Hung),
+        (Self::LacLoss, Self::LacSilent),
+        (Self::LacLoss, Self::LacOutage),
+        (Self::LacSilent, Self::LacOutage),
+    ];
+
     /// Creates a condition with this code.
     pub fn with(self, text: impl Into<String>) -> Condition {
         self.about("", text)
@@ -154,9 +164,26 @@ impl Condition {
     /// The words that mark an unresponsive member as one that has announced its stop.
     pub const ORDERLY_STOP: &str = " after an orderly stop";
 
+    /// The advice for a LAC's outage whose subscribers only wait for their turn.
+    pub const WAITS_FOR_REDIAL: &str = "They are waiting for their turn in the mass redial.";
+
+    /// Whether this problem is a worse form of the one with this [`Self::identity`].
+    pub fn is_worse_form_of(&self, (node, code, subject): &(u64, String, String)) -> bool {
+        (self.node, &self.subject) == (*node, subject)
+            && ConditionCode::WORSENING
+                .iter()
+                .any(|(mild, worse)| mild.name() == code && self.is_any(&[*worse]))
+    }
+
     /// Whether the problem is a member that was stopped on purpose.
     pub fn is_orderly_stop(&self) -> bool {
         self.is_any(&[ConditionCode::MemberUnresponsive]) && self.text.contains(Self::ORDERLY_STOP)
+    }
+
+    /// Whether the problem is a mass redial, or lasts only because of one.
+    pub fn is_of_mass_redial(&self) -> bool {
+        self.is_any(&[ConditionCode::MassRedial])
+            || (self.is_outage() && self.text.ends_with(Self::WAITS_FOR_REDIAL))
     }
 
     /// Whether the problem has one of these codes.

@@ -136,7 +136,7 @@ pub struct SessionInfo {
     /// The IPv6 addresses that DHCPv6 leases to the subscriber on request. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ipv6_addresses: Vec<String>,
-    /// `wait_connect`, `negotiating`, `open`, or `forwarded` (switched to another LNS).
+    /// `wait_connect`, `negotiating`, `open`, `disconnecting`, or `forwarded` (switched to another LNS).
     pub state: String,
     /// Calling Number AVP; empty if the LAC sent none.
     pub calling_number: String,

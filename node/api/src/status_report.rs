@@ -28,6 +28,8 @@ pub struct StatusReport {
     pub listen: Vec<String>,
     /// Statistics of each packet thread.
     pub shards: Vec<ShardStatus>,
+    /// What subscribers get from this node. Without a quorum, the counts in this report are the last known ones.
+    pub service: super::Service,
     /// Replication state of the session table.
     pub table: TableStatus,
     /// The upgrade that waits for its finalization. Absent if there is none.

@@ -9,6 +9,8 @@ mod trace_event;
 mod trace_ip;
 mod trace_l2tp;
 mod trace_ppp;
+mod trace_target;
+mod traced_calls;
 mod tracer;
 
 pub use drop_times::SessionDropSamples;
@@ -23,6 +25,8 @@ pub use subscriber_match::{
 pub use trace_event::TraceEvent;
 pub use trace_l2tp::{TracedControlMessage, data_message};
 pub use trace_ppp::{describe_frame as frame_in_words, without_secrets as frame_without_secrets};
+pub use trace_target::TraceTarget;
+pub use traced_calls::TracedCallId;
 pub use tracer::{ACTIVE_TRACES_MAX, TraceSubject, Tracer};
 
 pub use holdfast_telemetry::names::escape_for_display;

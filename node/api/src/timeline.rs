@@ -45,7 +45,7 @@ pub struct TimelineEvent {
     pub at_unix_s: u64,
     /// When a raised problem or a series of disconnects ended; null for other events and for an open problem.
     pub until_unix_s: Option<u64>,
-    /// `problem_raised`, `problem_cleared`, `problem_dismissed`, `failover`, `restart`, `reload`, `upgrade`,
+    /// `problem_raised`, `problem_cleared`, `problem_worsened`, `problem_dismissed`, `failover`, `restart`, `reload`, `upgrade`,
     /// `operator_action`, `mass_disconnect` or `line_switch`. Later releases may add more.
     pub kind: String,
     /// A stable name for the problem, the action or the cause, such as `lac_outage`.
@@ -114,6 +114,7 @@ macro_rules! kinds {
 kinds! {
     ProblemRaised => "problem_raised",
     ProblemCleared => "problem_cleared",
+    ProblemWorsened => "problem_worsened",
     ProblemDismissed => "problem_dismissed",
     Failover => "failover",
     Restart => "restart",

@@ -37,6 +37,10 @@ pub struct WhyReport {
     /// Number of further ended calls that match but are not listed in `past`. A lower bound if
     /// `subscribers_more` is true.
     pub past_more: u64,
+    /// Number of calls in a row, up to the latest, that have failed to come online for the same reason.
+    pub failed_in_a_row: u64,
+    /// What subscribers get from the responding node. Without a quorum, `sessions` has the last known ones.
+    pub service: super::Service,
     /// Number of lines on the latest call's LAC that disconnected for the same reason within a minute of that call,
     /// including its own line.
     pub together: u64,
@@ -77,7 +81,7 @@ pub struct Subscriber {
     pub circuit_id: String,
     /// Agent Remote ID of the access line (RFC 5515); empty if the LAC sent none.
     pub remote_id: String,
-    /// `online`, `connecting` or `offline`.
+    /// `online`, `connecting`, `disconnecting` or `offline`.
     pub state: String,
     /// Time at which the last call ended, in Unix seconds; null unless the subscriber is offline.
     pub over_unix_s: Option<u64>,
@@ -112,6 +116,10 @@ pub struct Diagnosis {
     pub unacknowledged: u32,
     /// For a switched session, the number of control messages whose acknowledgement from the next LNS is overdue.
     pub unacknowledged_by_next_lns: u32,
+    /// The address and port from which the tunnel's datagrams have begun to come. They are dropped, because that is not
+    /// the LAC's address and port. Absent if there is no such source.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unexpected_source: Option<String>,
     /// IPsec state of the session's tunnel on the node that owns it. Present only if the tunnel uses IPsec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ipsec: Option<super::TunnelIpsec>,

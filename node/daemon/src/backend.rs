@@ -107,6 +107,11 @@ impl ProcessState {
         self.sources(shared).facts().hindrances()
     }
 
+    /// Assesses what subscribers get from this node.
+    pub(crate) fn service(&self, shared: &NodeHandles) -> holdfast_api::Service {
+        self.sources(shared).facts().service()
+    }
+
     /// Returns the inputs for deciding whether this node can serve.
     pub fn sources(&self, shared: &NodeHandles) -> ReadinessSources {
         ReadinessSources {
@@ -264,6 +269,7 @@ impl NodeBackend {
             data_dir: config.node.data_dir.display().to_string(),
             listen: shared.dataplane.addresses().iter().map(ToString::to_string).collect(),
             shards: self.shards(&census.tunnel_ids, &census.session_tunnels),
+            service: self.process.service(shared),
             table: shared.table.published().status(),
             finalization: self.process.finalization.pending(shared),
             ride_through_remaining_seconds: crate::watchers::ride_through_status::remaining(shared)
@@ -439,11 +445,10 @@ impl NodeBackend {
 
     pub async fn trace(
         &self,
-        query: &str,
+        request: trace::TraceRequest<'_>,
         time: Duration,
-        with_packets: bool,
     ) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
-        trace::begin(&self.shared, query, time, with_packets)
+        trace::begin(&self.shared, &self.process, request, time).await
     }
 
     pub async fn forget(&self, user: &str) -> Result<Reply, ApiError> {

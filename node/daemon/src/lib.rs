@@ -28,6 +28,7 @@ pub mod watchers;
 pub mod xdp_attach_timing;
 
 pub use commands::reload::{apply_rates, reload_members};
+pub use queries::trace::TraceRequest;
 use std::path::PathBuf;
 use std::sync::Arc;
 

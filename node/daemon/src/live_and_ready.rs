@@ -58,7 +58,7 @@ impl NodeHealth {
         if members.is_some_and(|members| members.is_witness(node)) {
             // A witness serves no subscribers, so it is ready if it can vote.
             let votes =
-                |one: &ServiceProblem| matches!(one, ServiceProblem::Isolated | ServiceProblem::NoQuorum);
+                |one: &ServiceProblem| matches!(one, ServiceProblem::Isolated | ServiceProblem::NoQuorum(_));
             let problems = self.process.hindrances(shared).into_iter().filter(votes);
             return problems.map(|one| one.text()).collect();
         }

@@ -171,7 +171,7 @@ const REASONS: [&str; 9] = [
 const fn reason(one: &ServiceProblem) -> &'static str {
     match one {
         ServiceProblem::Isolated => REASONS[0],
-        ServiceProblem::NoQuorum => REASONS[1],
+        ServiceProblem::NoQuorum(_) => REASONS[1],
         ServiceProblem::NoRouteToLacs => REASONS[2],
         ServiceProblem::NoRouteToCore => REASONS[3],
         ServiceProblem::NotAnnounced(_) => REASONS[4],

@@ -9,6 +9,7 @@ mod gone_lacs;
 pub(super) mod ipsec;
 mod ipv6;
 pub(crate) mod local_diagnosis;
+mod moved_peers;
 pub(crate) mod problems;
 pub(super) mod pseudowires;
 pub(super) mod quality;

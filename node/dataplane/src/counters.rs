@@ -5,6 +5,7 @@
 //! of a session, atomically if there are several shards. A sum may be a few packets behind, but never decreases.
 
 mod shard;
+mod stray_source;
 mod xdp;
 
 use std::hint::black_box;
@@ -408,6 +409,7 @@ impl SharedSessionState {
 /// Tunnel state that the tunnel's actor and its shard share.
 #[derive(Debug)]
 pub struct SharedTunnelState {
+    pub stray_source: stray_source::StraySource,
     last_received_ms: AtomicU64,
     path_mtu: AtomicU16,
     has_path_changed: AtomicBool,
@@ -422,6 +424,7 @@ impl Default for SharedTunnelState {
     fn default() -> Self {
         Self {
             last_received_ms: AtomicU64::new(NEVER),
+            stray_source: Default::default(),
             path_mtu: AtomicU16::new(UNLIMITED),
             has_path_changed: AtomicBool::new(false),
             awaits_answer: AtomicBool::new(false),

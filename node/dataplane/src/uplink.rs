@@ -170,6 +170,7 @@ pub fn classify(
     };
     let may_be_answer = || matches!(header, Header::Control { .. }) && tunnel.shared.awaits_answer();
     if !is_from_peer(&from, &tunnel.peer, may_be_answer) {
+        tunnel.shared.stray_source.note(now_ms, from);
         return UplinkAction::Drop(DropReason::Spoof);
     }
     // In L2TPv3, only a message with the right cookie or digest shows that the peer is alive.

@@ -6,6 +6,7 @@
 use holdfast_cluster::records::{CloseReason as CloseReasonRow, Reason, Why};
 use holdfast_cluster::replica::CAUSE_KEYS_OUTDATED;
 use holdfast_ppp::{AuthMethod, Cause, Direction, Ncp};
+use holdfast_protocol::avp::Cleared;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, stop_result};
 use holdfast_protocol::message::Cdn;
@@ -172,7 +173,7 @@ pub fn of_call(end: &CallEnd, was_connected: bool) -> Reason {
         CallEnd::Peer(None) => of(Why::LacCleared, "the CDN could not be parsed"),
         CallEnd::Local(result) if !result.text.is_empty() => of(Why::Protocol, &result.text),
         CallEnd::Local(_) if !was_connected => of(Why::NotConnected, ""),
-        CallEnd::Local(result) => of(Why::Protocol, describe_result(result, b"")),
+        CallEnd::Local(result) => of(Why::Protocol, describe_result(Cleared::Call, result, b"")),
         CallEnd::Replaced => of(Why::LacCleared, "the peer reused the session ID for a new call"),
     }
 }
@@ -213,7 +214,9 @@ pub fn of_tunnel(end: &CloseReason, own: Reason) -> Reason {
         // protocol error.
         CloseReason::Local(result) if own.why() == Why::Unknown => of(Why::Protocol, &result.text),
         CloseReason::Local(_) => own,
-        CloseReason::Peer(Some(result)) => of(Why::LacClosedTunnel, describe_result(result, &result.text)),
+        CloseReason::Peer(Some(result)) => {
+            of(Why::LacClosedTunnel, describe_result(Cleared::Tunnel, result, &result.text))
+        }
         CloseReason::Peer(None) => of(Why::LacClosedTunnel, ""),
         CloseReason::NoAnswer => of(Why::LacSilent, ""),
         CloseReason::TieLost => of(Why::SiteSpare, ""),
@@ -233,7 +236,7 @@ pub fn of_unopened_tunnel(detail: Option<&CloseReasonRow>) -> Reason {
         Some(detail) if detail.by_peer => {
             let code = |code: u32| u16::try_from(code).unwrap_or(u16::MAX);
             let result = ResultCode::with_error(code(detail.result_code), code(detail.error_code), "");
-            of(Why::SiteCleared, describe_result(&result, &detail.message))
+            of(Why::SiteCleared, describe_result(Cleared::Tunnel, &result, &detail.message))
         }
         Some(detail) if detail.message == REDUNDANT_LINK_TEXT.as_bytes() => of(Why::SiteSpare, ""),
         _ => of(Why::SiteSilent, ""),
@@ -244,7 +247,7 @@ pub fn of_unopened_tunnel(detail: Option<&CloseReasonRow>) -> Reason {
 fn describe_cdn(cdn: &Cdn) -> Vec<u8> {
     let ppp = cdn.disconnect.iter().map(|avp| ("PPP disconnect", avp.code, &avp.text));
     let q931 = cdn.q931.iter().map(|avp| ("Q.931", avp.cause, &avp.text));
-    let mut detail = describe_result(&cdn.result, &cdn.result.text);
+    let mut detail = describe_result(Cleared::Call, &cdn.result, &cdn.result.text);
     for (kind, code, text) in ppp.chain(q931) {
         let text = if *text == cdn.result.text { &[][..] } else { text };
         detail.extend(join_non_empty([format!("; {kind} cause {code}").as_bytes(), text], ": "));
@@ -252,15 +255,8 @@ fn describe_cdn(cdn: &Cdn) -> Vec<u8> {
     detail
 }
 
-fn describe_result(result: &ResultCode, text: &[u8]) -> Vec<u8> {
-    let error = result.error.filter(|error| *error != 0);
-    let error = error.map_or_else(String::new, |error| format!(", error {error}"));
-    let mut detail = format!("result {}{error}", result.result).into_bytes();
-    if !text.is_empty() {
-        detail.extend_from_slice(b": ");
-        detail.extend_from_slice(text);
-    }
-    detail
+fn describe_result(of: Cleared, result: &ResultCode, text: &[u8]) -> Vec<u8> {
+    join_non_empty([result.meaning(of).as_bytes(), text], ": ")
 }
 
 #[cfg(test)]
@@ -281,9 +277,15 @@ mod tests {
     fn reason_preserves_the_result_code_and_text_of_the_lac() {
         let cleared = |result| of_call(&CallEnd::Peer(Some(Box::new(Cdn::new(result)))), true);
         let lost = cleared(ResultCode::with_error(call_result::LOSS_OF_CARRIER, 0, "DSL down"));
-        assert_eq!((lost.why(), &*lost.detail), (Why::LineLost, &b"result 1: DSL down"[..]));
+        assert_eq!(
+            (lost.why(), &*lost.detail),
+            (Why::LineLost, &b"loss of carrier (result 1): DSL down"[..])
+        );
         let full = cleared(ResultCode::with_error(call_result::GENERAL_ERROR, 4, ""));
-        assert_eq!((full.why(), &*full.detail), (Why::LacCleared, &b"result 2, error 4"[..]));
+        assert_eq!(
+            (full.why(), &*full.detail),
+            (Why::LacCleared, &b"general error, not enough resources (result 2, error 4)"[..])
+        );
         let long = cleared(ResultCode::with_error(3, 0, vec![b'x'; 1_000]));
         assert_eq!(long.detail.len(), DETAIL_MAX);
     }
@@ -297,7 +299,7 @@ mod tests {
         })));
         for reason in [of_call(&end, true), of_unanswered_call(&end)] {
             assert!(
-                reason.detail.ends_with(b"result 3: no; PPP disconnect cause 16; Q.931 cause 21: barred")
+                reason.detail.ends_with(b"(result 3): no; PPP disconnect cause 16; Q.931 cause 21: barred")
             );
         }
     }

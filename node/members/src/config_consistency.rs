@@ -24,6 +24,9 @@ use crate::peers::{Hello, StoredMembership};
 use mismatch_and_clock_warnings::CLOCK_SKEW_MIN_S;
 pub use mismatch_and_clock_warnings::MemberMismatch;
 
+/// The members of a `reload --all` apply their files at slightly different times, which is no disagreement.
+const GRACE_POLLS: u32 = 5;
+
 /// Compares this node's configuration digests with those that the other members last sent.
 #[derive(Debug)]
 pub struct ConfigConsistencyChecker(Mutex<ConsistencyState>);
@@ -51,6 +54,7 @@ struct MemberConfigReport {
     ahead: Option<i64>,
     /// The differences that were last logged.
     logged: Vec<MemberMismatch>,
+    unlogged_polls: u32,
 }
 
 /// Formats a duration roughly, in seconds, minutes, hours or days.
@@ -95,6 +99,7 @@ impl ConfigConsistencyChecker {
             recovery_id: hello.lineage.recovery_id,
             ahead: None,
             logged,
+            unlogged_polls: 0,
         };
         state.reports.insert(node, reported);
         state.log(node);
@@ -105,7 +110,6 @@ impl ConfigConsistencyChecker {
         let mut state = self.state();
         if let Some(reported) = state.reports.get_mut(&node) {
             reported.agreement = Some(agreement);
-            state.log(node);
         }
     }
 
@@ -115,7 +119,6 @@ impl ConfigConsistencyChecker {
         let sections = state.settings.differences(&settings);
         if let Some(reported) = state.reports.get_mut(&node) {
             (reported.settings, reported.sections) = (settings, sections);
-            state.log(node);
         }
     }
 
@@ -126,9 +129,6 @@ impl ConfigConsistencyChecker {
             reported.sections = settings.differences(&reported.settings);
         }
         state.settings = settings;
-        for node in Vec::from_iter(state.reports.keys().copied()) {
-            state.log(node);
-        }
     }
 
     /// Records a recent reading of a member's wall clock (`theirs`) and the local time at that moment
@@ -144,15 +144,24 @@ impl ConfigConsistencyChecker {
             return;
         }
         reported.ahead = Some(ahead).filter(|ahead| ahead.unsigned_abs() >= CLOCK_SKEW_MIN_S);
-        state.log(node);
     }
 
     /// Sets this node's digests after a reload.
     pub fn reconfigure(&self, ours: ConfigDigests) {
+        self.state().ours = ours;
+    }
+
+    /// Logs the differences that last. Call it once per second.
+    pub fn poll(&self) {
         let mut state = self.state();
-        state.ours = ours;
-        let nodes: Vec<NodeId> = state.reports.keys().copied().collect();
-        nodes.into_iter().for_each(|node| state.log(node));
+        for node in Vec::from_iter(state.reports.keys().copied()) {
+            let found = state.differences(node);
+            let reported = state.reports.get_mut(&node).expect("it is listed");
+            reported.unlogged_polls = if found == reported.logged { 0 } else { reported.unlogged_polls + 1 };
+            if reported.unlogged_polls >= GRACE_POLLS {
+                state.log(node);
+            }
+        }
     }
 
     /// Returns the known differences between a member and this node.

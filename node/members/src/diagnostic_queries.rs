@@ -57,6 +57,12 @@ pub struct SessionDiagnostics {
     /// The same for the upstream rate.
     #[prost(uint64, optional, tag = "21")]
     pub divides_up: Option<u64>,
+    /// Whether the member has just received a datagram from the tunnel's peer.
+    #[prost(bool, tag = "25")]
+    pub hears_peer: bool,
+    /// See [`holdfast_api::Diagnosis::unexpected_source`].
+    #[prost(string, optional, tag = "26")]
+    pub unexpected_source: Option<String>,
     /// This field and the following ones come from the owner only.
     #[prost(string, tag = "4")]
     pub phase: String,

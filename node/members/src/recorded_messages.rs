@@ -34,7 +34,7 @@ pub fn messages() -> Vec<Vec<u8>> {
         JoinRequest { boot: 6, has_lost: true }.encode(),
         call_history_messages::encode(b"record"),
         call_history_messages::encode_forget(b"ada"),
-        trace_messages::encode_trace(7, "ada"),
+        trace_messages::encode_trace(7, &holdfast_api::support::TraceTarget::containing("ada")),
         trace_messages::encode_event(7, &TraceEvent::default()),
         trace_messages::encode_packets(7),
         DiagnosticQuery { who: "ada".into(), ..Default::default() }.encode_as(8),

@@ -7,8 +7,8 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use holdfast_ppp::{Cause, ClientFailure};
-use holdfast_protocol::avp::{DisconnectCause, ResultCode};
-use holdfast_protocol::iana::{call_result, disconnect, error_code, stop_result};
+use holdfast_protocol::avp::{Cleared, DisconnectCause, ResultCode};
+use holdfast_protocol::iana::{call_result, disconnect, stop_result};
 use holdfast_protocol::v3::iana::call_result as v3;
 use holdfast_protocol::{CallEnd, CloseReason};
 use holdfast_telemetry::logging::EscapedText;
@@ -140,7 +140,7 @@ impl fmt::Display for FailureReason {
             Self::Call(CallEnd::Peer(None)) => f.write_str("the LNS ended the session with a malformed CDN"),
             Self::Call(CallEnd::Peer(Some(cdn))) => {
                 write!(f, "the LNS ended the session: ")?;
-                write_result_code(f, call_result_text(cdn.result.result), &cdn.result)?;
+                write_result_code(f, Cleared::Call, &cdn.result)?;
                 cdn.disconnect.iter().try_for_each(|cause| write_ppp_cause(f, cause))
             }
             Self::Call(CallEnd::Local(ours)) if ours.result == v3::UNSUPPORTED_TYPE => {
@@ -148,7 +148,7 @@ impl fmt::Display for FailureReason {
             }
             Self::Call(CallEnd::Local(ours)) => {
                 write!(f, "protocol error in a message from the LNS: ")?;
-                write_result_code(f, call_result_text(ours.result), ours)
+                write_result_code(f, Cleared::Call, ours)
             }
             Self::Call(CallEnd::Replaced) => f.write_str("the LNS reused the session ID for another call"),
             Self::Link(failure) => write_link_failure(f, failure),
@@ -164,7 +164,7 @@ fn write_tunnel_close(f: &mut fmt::Formatter<'_>, end: &CloseReason, has_secret:
         CloseReason::Peer(None) => f.write_str("the LNS ended the tunnel with a malformed StopCCN"),
         CloseReason::Peer(Some(theirs)) => {
             f.write_str("the LNS ended the tunnel: ")?;
-            write_result_code(f, stop_result_text(theirs.result), theirs)
+            write_result_code(f, Cleared::Tunnel, theirs)
         }
         CloseReason::Local(ours) if is_unauthorized(ours) && has_secret => {
             write!(f, "the LNS did not prove that it knows the tunnel secret ({})", EscapedText(&ours.text))
@@ -174,24 +174,15 @@ fn write_tunnel_close(f: &mut fmt::Formatter<'_>, end: &CloseReason, has_secret:
         }
         CloseReason::Local(ours) => {
             f.write_str("protocol error in a message from the LNS: ")?;
-            write_result_code(f, stop_result_text(ours.result), ours)
+            write_result_code(f, Cleared::Tunnel, ours)
         }
         CloseReason::NoAnswer | CloseReason::TieLost => f.write_str("the LNS stopped responding"),
     }
 }
 
 /// Writes a Result Code AVP, such as `general error, not enough resources (result 2, error 4) "full"`.
-fn write_result_code(f: &mut fmt::Formatter<'_>, text: &str, code: &ResultCode) -> fmt::Result {
-    f.write_str(text)?;
-    let error = code.error.filter(|error| *error != error_code::NONE);
-    if let Some(error) = error {
-        write!(f, ", {}", error_text(error))?;
-    }
-    write!(f, " (result {}", code.result)?;
-    if let Some(error) = error {
-        write!(f, ", error {error}")?;
-    }
-    f.write_char(')')?;
+fn write_result_code(f: &mut fmt::Formatter<'_>, of: Cleared, code: &ResultCode) -> fmt::Result {
+    f.write_str(&code.meaning(of))?;
     write_quoted(f, &code.text)
 }
 
@@ -267,57 +258,6 @@ fn ms_chap_error(text: &[u8]) -> Option<(&'static str, &[u8])> {
     };
     let message = text.windows(3).position(|octets| octets == b" M=");
     Some((meaning, message.map_or(&[], |at| &text[at + 3..])))
-}
-
-/// Describes a StopCCN result code (RFC 2661 §4.4.2).
-fn stop_result_text(result: u16) -> &'static str {
-    match result {
-        stop_result::GENERAL_REQUEST => "general request to clear the control connection",
-        stop_result::GENERAL_ERROR => "general error",
-        stop_result::ALREADY_EXISTS => "the tunnel already exists",
-        stop_result::NOT_AUTHORIZED => "not authorized",
-        stop_result::VERSION_UNSUPPORTED => "protocol version not supported",
-        stop_result::SHUTTING_DOWN => "the LNS is shutting down",
-        stop_result::STATE_MACHINE_ERROR => "state machine error",
-        _ => "unknown result",
-    }
-}
-
-/// Describes a CDN result code (RFC 2661 §4.4.2).
-fn call_result_text(result: u16) -> &'static str {
-    match result {
-        call_result::LOSS_OF_CARRIER => "loss of carrier",
-        call_result::GENERAL_ERROR => "general error",
-        call_result::ADMINISTRATIVE => "administrative reasons",
-        call_result::NO_FACILITIES_TEMPORARY => "no facilities available (temporary)",
-        call_result::NO_FACILITIES_PERMANENT => "no facilities available (permanent)",
-        call_result::INVALID_DESTINATION => "invalid destination",
-        call_result::NO_CARRIER => "no carrier",
-        call_result::BUSY => "busy",
-        call_result::NO_DIAL_TONE => "no dial tone",
-        call_result::NOT_ESTABLISHED_IN_TIME => "not established in time",
-        call_result::NO_FRAMING => "no appropriate framing detected",
-        call_result::STATE_MACHINE_ERROR => "state machine error",
-        call_result::LOST_TIE_BREAKER => "lost the tie breaker",
-        v3::UNSUPPORTED_TYPE => "pseudowire type not supported",
-        v3::SEQUENCING_WITHOUT_SUBLAYER => "sequencing needs a sublayer",
-        _ => "unknown result",
-    }
-}
-
-/// Describes a general error code (RFC 2661 §4.4.2).
-fn error_text(error: u16) -> &'static str {
-    match error {
-        error_code::NO_CONTROL_CONNECTION => "no such tunnel",
-        error_code::WRONG_LENGTH => "wrong length",
-        error_code::BAD_VALUE => "field value out of range",
-        error_code::NO_RESOURCES => "not enough resources",
-        error_code::INVALID_SESSION => "invalid session ID",
-        error_code::VENDOR_SPECIFIC => "vendor-specific error",
-        error_code::TRY_ANOTHER | error_code::TRY_ANOTHER_DIRECTED => "try another LNS",
-        error_code::UNKNOWN_MANDATORY => "unknown mandatory AVP",
-        _ => "unknown error",
-    }
 }
 
 /// Describes a PPP disconnect cause code (RFC 3145 §2.1).

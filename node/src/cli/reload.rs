@@ -67,11 +67,13 @@ fn apply_rates(node: &NodeArgs, total: &mut AppliedRates) -> Result<(), CliError
     while idle < IDLE_REQUESTS_MAX {
         let request = Request::Configuration { operation: ConfigOperation::ApplyRates };
         let Reply::RatesApplied(step) = request_reply(node, request)? else { return Err(unexpected_reply()) };
-        *total = AppliedRates { changed: total.changed + step.changed, ..step };
+        // Sessions may also have changed between two requests.
+        let changed = step.changed.max(total.remaining.saturating_sub(step.remaining));
+        *total = AppliedRates { changed: total.changed + changed, ..step };
         if step.remaining == 0 {
             return Ok(());
         }
-        idle += u32::from(step.changed == 0);
+        idle += u32::from(changed == 0);
     }
     Err(CliError::Failure(format!(
         "the rates of {} are unchanged; see \"holdfast cluster status\", and repeat the command",

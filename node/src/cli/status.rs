@@ -1,7 +1,7 @@
 //! `holdfast status`: a one-screen summary of the node, or all its counters and limits.
 
 use holdfast_api::frontend::human;
-use holdfast_api::{PoolStatus, Reply, Request, StateCount, StatusReport};
+use holdfast_api::{PoolStatus, Reply, Request, Service, StateCount, StatusReport};
 use holdfast_telemetry::metrics::{CounterRow, Limit};
 
 use super::output::text_table::Align::{Left, Right};
@@ -72,8 +72,12 @@ fn print_header(report: &StatusReport, output: &mut BufferedStdout) -> Result<()
     if let Some(ipsec) = &report.ipsec {
         output.line(format_args!("ipsec      {}", super::setup::swanctl_config::summary(ipsec)))?;
     }
-    output.line(format_args!("tunnels    {}", states(&report.tunnels)))?;
-    output.line(format_args!("sessions   {}", states(&report.sessions)))?;
+    if report.service != Service::Normal {
+        output.line(format_args!("service    {}", report.service.effect()))?;
+    }
+    let remark = if report.service.is_last_known() { ", as last known" } else { "" };
+    output.line(format_args!("tunnels    {}{remark}", states(&report.tunnels)))?;
+    output.line(format_args!("sessions   {}{remark}", states(&report.sessions)))?;
     report.not_ready.iter().try_for_each(|reason| output.line(format_args!("not ready  {reason}")))?;
     report.warnings.iter().try_for_each(|warning| output.line(format_args!("WARNING    {warning}")))
 }

@@ -36,6 +36,8 @@ pub enum HistoryEvent {
     Forget(Vec<u8>, Option<oneshot::Sender<Result<u64, String>>>),
     /// A periodic tick to expire old records.
     Look,
+    /// Reply when the earlier events are written.
+    Flush(oneshot::Sender<()>),
     /// Stop the writer.
     Stop,
 }

@@ -40,7 +40,7 @@ pub fn format_unix_s(unix_s: u64, zone: impl Fn(OffsetDateTime) -> UtcOffset) ->
 }
 
 /// Converts `DATE[THH:MM[:SS][OFFSET]]` to seconds since 1970. A space may replace the `T`.
-pub fn parse_unix_s(text: &str, zone: TimeZoneFn) -> Option<i64> {
+pub fn parse_unix_s(text: &str, zone: impl Fn(OffsetDateTime) -> UtcOffset) -> Option<i64> {
     let text = text.trim().to_ascii_uppercase();
     let (date, rest) = text.split_once(['T', ' ']).unwrap_or((&text, "00:00"));
     let (time, offset) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));

@@ -152,7 +152,7 @@ fn a_site_is_reached_by_an_outgoing_call_and_a_refusal_is_explained() {
     let cluster = fixture.start_three();
     fixture.until("the refusal is shown", || {
         let last_end = site_status(&fixture, 1)["last_end"].to_string();
-        last_end.contains("invalid number, result 6: this LAC may not call this number")
+        last_end.contains("invalid number, invalid destination (result 6): this LAC may not call this number")
     });
     for node in 1..=3 {
         fixture.edit(node, |text| text.replace("0900", "0800"));

@@ -102,7 +102,9 @@ impl WebState {
             return Ok(next.run(Request::from_parts(parts, body.into())).await);
         };
         let caller = caller.inspect_err(|failure| self.note_failed_authentication(&parts, failure))?;
-        let entry = audit::AuditRecord::of(&caller.account.name, &parts, &body);
+        let mut entry = audit::AuditRecord::of(&caller.account.name, &parts, &body);
+        entry.page_lines =
+            (is_query && access.client == ClientKind::Browser).then(|| self.page_lines.clone());
         let verdict = self
             .check_csrf(access, &parts, &caller, &body)
             .and_then(|()| self.check_token_limits(&caller, &parts))
@@ -183,9 +185,9 @@ impl WebState {
             (None, ClientKind::Browser) if parts.method == Method::POST && parts.uri.path() == "/login" => {
                 return Ok(());
             }
-            (None, ClientKind::Browser) => {
-                AnonymousRequest::Page { last_account: self.last_account_of_browser(&parts.headers) }
-            }
+            (None, ClientKind::Browser) => AnonymousRequest::Page {
+                last_account: self.accounts_of_browser(&parts.headers).next().map(|(name, _)| name),
+            },
         };
         self.limit_unauthenticated(connection(parts).client, kind)
     }

@@ -1,6 +1,9 @@
 //! The audit log of the console and the HTTP API. `[log] level` does not apply to this module.
 
+mod recent_lines;
+
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use axum::http::request::Parts;
 use holdfast_api::ShowsSubscribers;
@@ -10,8 +13,11 @@ use holdfast_telemetry::names::{self, printable};
 use super::access_control::{self, CSRF_FIELD};
 use super::reverse_proxy::Scheme;
 use super::server::Connection;
+pub(crate) use recent_lines::RecentLines;
 
 const LOG_TARGET: &str = "holdfast::web::audit";
+/// The console's script sends it when it updates a page.
+const UPDATE_HEADER: &str = "x-holdfast-update";
 
 /// The audit record of one request. It is never truncated, because padding could otherwise hide which
 /// subscriber it concerns. Handlers read it from the request's extensions.
@@ -24,6 +30,9 @@ pub(crate) struct AuditRecord {
     pub request: String,
     /// The query, and the form or the JSON body, decoded so that the log can be searched for a name.
     pub parameters: String,
+    /// Set if the request is for a page of the console.
+    pub page_lines: Option<Arc<RecentLines>>,
+    pub is_update: bool,
 }
 
 impl AuditRecord {
@@ -40,11 +49,16 @@ impl AuditRecord {
             scheme,
             request: format!("{} {}", parts.method, parts.uri.path()),
             parameters: Vec::from_iter(fields.chain(json.map(|json| json.to_string()))).join(" "),
+            page_lines: None,
+            is_update: parts.headers.contains_key(UPDATE_HEADER),
         }
     }
 
     pub(crate) fn accepted(&self) {
         let [operator, request, parameters] = self.texts();
+        if !self.is_due("") {
+            return;
+        }
         tracing::info!(target: LOG_TARGET, operator, client = %self.client, request, parameters, scheme = self.scheme.name(), "an operator sent a request over HTTP");
     }
 
@@ -56,7 +70,7 @@ impl AuditRecord {
     /// Logs the user names in an answer, because the request may have had only an address, a number or an ID.
     pub(crate) fn accessed(&self, answer: &(impl ShowsSubscribers + ?Sized)) {
         let [operator, request, _] = self.texts();
-        for subscribers in answer.audit_lines() {
+        for subscribers in answer.audit_lines().into_iter().filter(|line| self.is_due(line)) {
             tracing::info!(target: LOG_TARGET, operator, client = %self.client, request, subscribers, "an operator accessed subscribers");
         }
     }
@@ -66,6 +80,13 @@ impl AuditRecord {
         let name = names::folded(&names::bytes(user));
         let full = names::with_realm(&name, config.login.default_realm.as_deref());
         self.accessed(&names::text(&full.unwrap_or(name)));
+    }
+
+    fn is_due(&self, subscribers: &str) -> bool {
+        self.page_lines.as_ref().is_none_or(|recent| {
+            let line = format!("{:?}", (self.texts(), self.client, subscribers));
+            recent.is_due(holdfast_io::clock::since_boot(), &line, self.is_update)
+        })
     }
 
     fn texts(&self) -> [String; 3] {

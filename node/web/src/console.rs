@@ -3,12 +3,15 @@
 //! `maud` escapes every value in a template. Names from peers also pass through
 //! [`holdfast_telemetry::names::printable`], so that they cannot reorder the text around them.
 
+mod advice;
 mod cookies;
+mod lac_lines;
 mod lacs;
 mod layout;
 mod line;
 mod login;
 mod overview;
+mod parameters;
 pub(crate) mod problems;
 mod search;
 pub(crate) mod timeline;
@@ -18,8 +21,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::Method;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, SET_COOKIE};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, REFRESH, SET_COOKIE};
+use axum::http::{Method, Uri};
 use axum::middleware::{self, Next};
 use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, get, post};
@@ -28,7 +31,7 @@ use holdfast_config::Role;
 
 use self::layout::PageLayout;
 use super::WebState;
-use super::access_control::{AccessRule, ClientKind};
+use super::access_control::{self, AccessRule, ClientKind};
 use super::error::RequestFailure;
 
 type WebStateExtractor = axum::extract::State<Arc<WebState>>;
@@ -54,12 +57,28 @@ pub(crate) fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         .route("/line", guarded(read, true, get(line::page)))
         .route("/lacs", guarded(read, false, get(lacs::list)))
         .route("/lac", guarded(read, true, get(lacs::page)))
+        .route("/lines", guarded(read, true, get(lac_lines::page)))
         .route("/timeline", guarded(read, true, get(timeline::page)))
         .route("/disconnect", guarded(support, true, post(line::disconnect)))
         .route("/dismiss", guarded(Some(Role::Operate), true, post(problems::dismiss)))
         .route("/logout", guarded(read, true, post(login::log_out)))
         .route("/login", guarded(None, false, get(login::page).post(login::log_in)))
         .fallback_service(guarded(None, false, axum::routing::any(unknown)).with_state(web.clone()));
+    with_assets(pages)
+}
+
+/// Answers every request with the `reason` why the node has not started yet.
+pub(crate) fn while_starting(reason: String) -> Router {
+    with_assets(Router::new()).fallback(async move |uri: Uri| {
+        let failure = RequestFailure::new(ErrorCode::Unavailable, reason);
+        match uri.path().starts_with("/api/") {
+            true => failure.into_response(),
+            false => failure.with_body(([(REFRESH, "5")], PageLayout::starting(&failure.error.message))),
+        }
+    })
+}
+
+fn with_assets<S: Clone + Send + Sync + 'static>(pages: Router<S>) -> Router<S> {
     ASSETS.into_iter().fold(pages, |pages, (path, kind, content)| {
         // Caching is safe, because the URLs in the pages contain a digest of the files.
         let headers = [(CONTENT_TYPE, kind), (CACHE_CONTROL, "max-age=86400")];
@@ -74,7 +93,9 @@ async fn admit(web: Arc<WebState>, access: AccessRule, request: Request, next: N
     let caller = caller.filter(|it| !it.account.limits.restricts_routes());
     let viewer = caller.as_ref().filter(|_| request.method() == Method::GET);
     let cookie = viewer.and_then(|it| cookies::for_new_browser(&web, request.headers(), it));
-    let frame = PageLayout::new(&web, request.headers(), caller);
+    let typed = access_control::fields(request.uri().query().unwrap_or_default().as_bytes());
+    let typed = typed.into_iter().find(|(name, _)| ["q", "who", "name", "lac"].contains(&name.as_str()));
+    let frame = PageLayout::new(&web, request.headers(), caller).searching(&typed.unwrap_or_default().1);
     let wanted = match *request.method() {
         Method::GET => request.uri().path_and_query().map_or("/", |it| it.as_str()).to_owned(),
         _ => "/".to_owned(),

@@ -40,6 +40,7 @@ struct WebState {
     members: Arc<MemberRpc>,
     keyring: Arc<login_and_link_keys::Keyring>,
     limits: access_control::RequestLimits,
+    page_lines: Arc<audit::RecentLines>,
 }
 
 impl WebState {
@@ -48,6 +49,7 @@ impl WebState {
         let web = Arc::new(Self {
             keyring: login_and_link_keys::Keyring::start(members.common().clone()),
             limits: access_control::RequestLimits::new(&members.common().metrics),
+            page_lines: Arc::default(),
             members,
         });
         api::router(&web)

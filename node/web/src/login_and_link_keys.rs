@@ -105,11 +105,15 @@ impl Keyring {
     }
 
     async fn share_and_store(self: Arc<Self>, mut stored: KeyringContents) {
+        let mut config = self.common.config.load_full();
         loop {
-            let config = self.common.config.load_full();
+            let before = std::mem::replace(&mut config, self.common.config.load_full());
             let keys = {
                 let mut keys = self.keys.lock();
-                keys.logouts.retain(|name, _| config.account(name).is_some());
+                // The counts outlive their accounts, so that restoring an account restores none of its logins.
+                for removed in before.accounts.iter().filter(|it| config.account(&it.name).is_none()) {
+                    *keys.logouts.entry(removed.name.clone()).or_default() += 1;
+                }
                 keys.clone()
             };
             if let Some(members) = &self.common.members {

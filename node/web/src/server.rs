@@ -6,8 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
-use axum::response::{IntoResponse, Response};
-use holdfast_api::ErrorCode;
+use axum::response::Response;
 use holdfast_config::WebConfig;
 use holdfast_daemon::cluster::member_rpc::MemberRpc;
 use holdfast_monitoring::http::connections::{self, Stream};
@@ -20,9 +19,8 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::runtime::{Builder, Handle};
 
-use super::error::RequestFailure;
 use super::reverse_proxy::Scheme;
-use super::{WebState, with_security_headers};
+use super::{WebState, console, with_security_headers};
 
 /// Threads for searches, disk reads and password checks. With the server's own thread, they bound its CPU use.
 const BLOCKING_THREADS: usize = 3;
@@ -131,7 +129,9 @@ impl RequestHandler {
         // Yield, so that pipelined requests cannot starve other connections.
         tokio::task::yield_now().await;
         let Some(router) = self.router.get() else {
-            return RequestFailure::new(ErrorCode::Unavailable, (self.starting)()).into_response();
+            let Ok(response) =
+                TowerToHyperService::new(console::while_starting((self.starting)())).call(request).await;
+            return response;
         };
         let Ok(response) = TowerToHyperService::new(router.clone()).call(request).await;
         let is_bad = response.status() == hyper::StatusCode::BAD_REQUEST;

@@ -21,7 +21,7 @@ pub mod attribute {
     pub const ASSIGNED_CONNECTION_ID: u16 = 61;
     pub(crate) const PSEUDOWIRE_CAPABILITIES: u16 = 62;
     pub const LOCAL_SESSION_ID: u16 = 63;
-    pub(crate) const REMOTE_SESSION_ID: u16 = 64;
+    pub const REMOTE_SESSION_ID: u16 = 64;
     pub const ASSIGNED_COOKIE: u16 = 65;
     pub const REMOTE_END_ID: u16 = 66;
     pub const PSEUDOWIRE_TYPE: u16 = 68;

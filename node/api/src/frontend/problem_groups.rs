@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use crate::{Condition, ConditionCode as Code};
+use super::human;
+use crate::{Condition, ConditionCode as Code, Service};
 
 /// The problems of one LAC, from the most basic one to its symptoms.
 const OF_LAC: &[Code] =
@@ -45,10 +46,23 @@ pub struct ReportedProblem<'a> {
 #[derive(PartialEq, Eq, Hash)]
 enum Cause<'a> {
     Lac(&'a str),
+    MassRedial,
     Radius,
     Quorum,
     Member(String, &'static str),
     Own(&'a str, &'a str),
+}
+
+/// The worst effect on subscribers, unless none is known.
+pub fn headline(service: Service, problems: &[Condition]) -> Option<String> {
+    let is_offline = |it: &&Condition| it.is_outage() || it.is_any(&[Code::LacSilent]);
+    // Two problems may count the same subscribers.
+    let offline =
+        problems.iter().filter(is_offline).filter_map(|it| it.subscribers).max().filter(|it| *it > 0);
+    let offline =
+        offline.map(|count| format!("an outage affects at least {}", human::count(count, "subscriber")));
+    let of_node = (service != Service::Normal).then(|| service.effect().to_owned());
+    of_node.into_iter().chain(offline).reduce(|first, second| format!("{first}, and {second}"))
 }
 
 /// Returns one list for each cause, which comes first in it. The lists keep the order of `problems`.
@@ -88,6 +102,7 @@ fn cause(it: &Condition, is_radius_down: bool, lacks_quorum: bool) -> Cause<'_> 
     match MIRRORED.iter().find(|(own, seen)| it.is_any(&[*own, *seen])) {
         Some((_, seen)) if it.is_any(&[*seen]) => Cause::Member(it.subject.clone(), seen.name()),
         Some((_, seen)) => Cause::Member(it.node.to_string(), seen.name()),
+        None if it.is_of_mass_redial() => Cause::MassRedial,
         None if it.is_any(OF_LAC) => Cause::Lac(&it.subject),
         None if is_radius_down && it.is_any(OF_RADIUS) => Cause::Radius,
         None if lacks_quorum && it.is_any(OF_QUORUM) => Cause::Quorum,
@@ -98,6 +113,21 @@ fn cause(it: &Condition, is_radius_down: bool, lacks_quorum: bool) -> Cause<'_> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lacs_that_wait_for_a_mass_redial_are_one_problem_with_it() {
+        let outage = |lac, text| Condition { subscribers: Some(40), ..Code::LacOutage.about(lac, text) };
+        let waiting = ["a", "b"].map(|lac| outage(lac, Condition::WAITS_FOR_REDIAL));
+        let all = [&waiting[..], &[Code::MassRedial.with(""), outage("c", "down")]].concat();
+        let causes =
+            Vec::from_iter(by_cause(&all).iter().map(|group| (&*group[0].condition.code, group.len())));
+        assert_eq!(causes, [("mass_redial", 3), ("lac_outage", 1)]);
+        assert_eq!(
+            headline(Service::Nobody, &all).unwrap(),
+            "this node serves nobody, and an outage affects at least 40 subscribers"
+        );
+        assert_eq!(headline(Service::Normal, &all[2..3]), None);
+    }
 
     #[test]
     fn dead_lac_lossy_lac_and_radius_outage_are_three_entries() {

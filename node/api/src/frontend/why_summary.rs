@@ -7,7 +7,7 @@ use time::{OffsetDateTime, UtcOffset};
 use self::drops::PROVIDER;
 use self::findings::DiagnosisFinding;
 use super::human;
-use connecting::summarize_connecting;
+use connecting::{summarize_connecting, summarize_disconnecting};
 use offline_and_outage::{outage, outage_note, summarize_offline};
 pub use online_and_flapping::session_of_verdict;
 use online_and_flapping::summarize_online;
@@ -132,6 +132,7 @@ fn summarize(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Stor
     let mut summary = match (report.sessions.first(), &report.site, report.past.first()) {
         (Some(session), _, _) if is_online(session) => return summarize_online(session, report, clock),
         (_, Some(site), _) => return summarize_site_down(site, report),
+        (Some(session), None, _) if is_disconnecting(session) => summarize_disconnecting(session, report),
         (Some(session), None, _) => summarize_connecting(session, report, clock),
         (None, None, Some(newest)) => summarize_offline(newest, report, clock),
         (None, None, None) => summarize_no_match(query, report, clock),
@@ -140,6 +141,10 @@ fn summarize(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Stor
     if let Some(other) = report.elsewhere.first() {
         let (user, ids) = (quoted(&other.user), ids(other));
         summary.notes.push(format!("{user} is online now in another session, {ids}."));
+    }
+    if let Some(first) = node_problems(report).next().filter(|_| report.service.is_last_known()) {
+        // This node has recorded no call since, so the subscriber's last one explains nothing.
+        (summary.fault, summary.remedy, summary.has_fault) = (first.fault, first.remedy, true);
     }
     summary.notes.extend(node_problems(report).map(|finding| finding.text));
     summary.notes.extend(report.turned_away.iter().map(|lac| refused_lac_note(lac, clock)));
@@ -157,6 +162,11 @@ pub fn has_several_customers(report: &WhyReport) -> bool {
 
 pub fn is_online(session: &SessionInfo) -> bool {
     matches!(session.state.as_str(), "open" | "forwarded")
+}
+
+/// Whether the call is ending, whether or not it has been online.
+pub fn is_disconnecting(session: &SessionInfo) -> bool {
+    session.state == "disconnecting" || session.diagnosis.as_ref().is_some_and(|it| it.phase == "terminating")
 }
 
 fn summarize_several_matches(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {

@@ -3,7 +3,7 @@
 
 use holdfast_cluster::records::Why;
 use holdfast_protocol::CloseReason;
-use holdfast_protocol::avp::ResultCode;
+use holdfast_protocol::avp::{Cleared, ResultCode};
 use holdfast_telemetry::names;
 
 /// The prefix of the detail text of [`Why::RadiusSilent`] if replies arrived but failed verification. A new
@@ -321,12 +321,10 @@ pub fn describe_tunnel_close(reason: &CloseReason) -> String {
     }
 }
 
-/// Formats a Result Code AVP, escaped for a terminal, such as `result 2, error 6: no memory`.
+/// Formats the Result Code of a StopCCN, escaped for a terminal.
 pub fn describe_result_code(code: &ResultCode) -> String {
-    let error = code.error.filter(|error| *error != 0);
-    let error = error.map_or_else(String::new, |error| format!(", error {error}"));
     let colon = if code.text.is_empty() { "" } else { ": " };
-    format!("result {}{error}{colon}{}", code.result, names::escape_for_display(&code.text))
+    format!("{}{colon}{}", code.meaning(Cleared::Tunnel), names::escape_for_display(&code.text))
 }
 
 #[cfg(test)]
@@ -355,7 +353,7 @@ mod tests {
         let code = ResultCode::with_error(6, 0, "bye\n");
         assert_eq!(
             describe_tunnel_close(&CloseReason::Peer(Some(code))),
-            r"closed by the peer (result 6: bye\x{0a})"
+            r"closed by the peer (shutting down (result 6): bye\x{0a})"
         );
     }
 }

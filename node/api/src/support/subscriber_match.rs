@@ -38,6 +38,8 @@ pub struct SubscriberQuery {
     pub(super) line: Option<Vec<u8>>,
     /// The number of matches after which the search may stop. See [`Self::stopping_at`].
     enough: usize,
+    /// The number of subscribers that a report leaves out, because earlier pages have shown them.
+    pub skipped: usize,
     /// Only calls in this VRF match. It is empty for the default VRF.
     vrf: Option<String>,
     /// If set, only the calls of these realms match.
@@ -45,7 +47,7 @@ pub struct SubscriberQuery {
 }
 
 /// How well a search text matches, from worst to best. A search shows only its best matches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum MatchQuality {
     /// The text is a substring of a name, a number or an ID.
     Part,
@@ -186,6 +188,7 @@ impl str::FromStr for SubscriberQuery {
             is_exact: false,
             line: None,
             enough: usize::MAX,
+            skipped: 0,
             realms: None,
         })
     }

@@ -1,5 +1,6 @@
 //! Decodes L2TP control messages into text for traces, and removes the secrets from them.
 
+use holdfast_protocol::avp::{Cleared, ResultCode};
 use holdfast_protocol::header::CONTROL_HEADER_LEN;
 use holdfast_protocol::iana::{MessageType, attribute};
 use holdfast_protocol::v3::iana as v3;
@@ -8,6 +9,9 @@ use super::escape_for_display;
 
 /// Octets of an AVP's header.
 const AVP_HEADER: usize = 6;
+
+/// The vendor of the access line's AVPs.
+const BROADBAND_FORUM: u16 = 3561;
 
 /// Cisco's AVPs for the cookie and the digest.
 const CISCO_SECRETS: [u16; 2] = [5, 12];
@@ -19,6 +23,12 @@ pub struct TracedControlMessage {
     pub text: Option<String>,
     /// Calling Number AVP.
     pub calling_number: Vec<u8>,
+    /// Agent Circuit ID and Agent Remote ID (RFC 5515).
+    pub agent_ids: [Vec<u8>; 2],
+    /// Whether the message is the first of a call.
+    pub begins_call: bool,
+    /// The sender's and the receiver's ID of the session; 0 if the message lacks it.
+    pub session_ids: [u32; 2],
     /// Host Name AVP.
     pub host_name: Vec<u8>,
     /// The datagram, with hidden and secret AVP values replaced by asterisks.
@@ -30,7 +40,13 @@ impl TracedControlMessage {
     pub fn read(datagram: &[u8]) -> Self {
         let mut call = Self { datagram: datagram.to_vec(), ..Self::default() };
         let mut parts = Vec::new();
-        let mut name = None;
+        let (mut name, mut cleared) = (None, Cleared::Call);
+        // The header of L2TPv3 has no session ID.
+        if let [_, flags, _, _, _, _, high, low, ..] = *datagram
+            && flags & 0x0f == 2
+        {
+            call.session_ids[1] = u16::from_be_bytes([high, low]).into();
+        }
         let mut at = CONTROL_HEADER_LEN;
         while let Some([first, second, vendor @ .., high, low]) = datagram.get(at..at + AVP_HEADER) {
             let length = usize::from(u16::from_be_bytes([first & 3, *second]));
@@ -51,6 +67,8 @@ impl TracedControlMessage {
             } else if is_ietf && number == attribute::MESSAGE_TYPE {
                 let wire = value.try_into().map(u16::from_be_bytes).ok();
                 let kind = wire.and_then(MessageType::from_wire);
+                call.begins_call = matches!(kind, Some(MessageType::Icrq | MessageType::Ocrq));
+                cleared = if kind == Some(MessageType::StopCcn) { Cleared::Tunnel } else { cleared };
                 name = match wire {
                     Some(v3::ACK) => None,
                     Some(holdfast_protocol::iana::CSUN) => Some("CSUN".to_owned()),
@@ -60,9 +78,15 @@ impl TracedControlMessage {
                 match number {
                     attribute::CALLING_NUMBER => call.calling_number = value.to_vec(),
                     attribute::HOST_NAME => call.host_name = value.to_vec(),
+                    attribute::ASSIGNED_SESSION_ID | v3::attribute::LOCAL_SESSION_ID => {
+                        call.session_ids[0] = id(value)
+                    }
+                    v3::attribute::REMOTE_SESSION_ID => call.session_ids[1] = id(value),
                     _ => {}
                 }
-                parts.extend(describe_avp(number, value));
+                parts.extend(describe_avp(number, value, cleared));
+            } else if vendor == BROADBAND_FORUM.to_be_bytes() && matches!(number, 1 | 2) {
+                call.agent_ids[usize::from(number) - 1] = value.to_vec();
             }
             at += length;
         }
@@ -72,6 +96,10 @@ impl TracedControlMessage {
         });
         call
     }
+}
+
+fn id(value: &[u8]) -> u32 {
+    value.iter().fold(0, |id, byte| id << 8 | u32::from(*byte))
 }
 
 const fn is_secret(number: u16) -> bool {
@@ -85,13 +113,13 @@ const fn is_secret(number: u16) -> bool {
     )
 }
 
-fn describe_avp(number: u16, value: &[u8]) -> Option<String> {
+fn describe_avp(number: u16, value: &[u8], cleared: Cleared) -> Option<String> {
     let words: Vec<u16> = value.as_chunks().0.iter().map(|pair| u16::from_be_bytes(*pair)).collect();
     Some(match number {
         attribute::RESULT_CODE => {
             let text = value.get(4..).unwrap_or_default();
-            let error = words.get(1).map_or_else(String::new, |error| format!(", error {error}"));
-            let result = format!("result {}{error}", words.first()?);
+            let result = ResultCode { error: words.get(1).copied(), ..ResultCode::new(*words.first()?) }
+                .meaning(cleared);
             if text.is_empty() { result } else { format!("{result}, \"{}\"", escape_for_display(text)) }
         }
         attribute::HOST_NAME => format!("host {}", escape_for_display(value)),

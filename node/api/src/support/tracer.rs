@@ -11,7 +11,9 @@ use ipnet::{IpNet, Ipv6Net};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::{AccessLineIds, SearchableCallFields, SubscriberQuery, TraceEvent};
+use super::trace_target::TraceFilter;
+use super::traced_calls::TracedCalls;
+use super::{AccessLineIds, SearchableCallFields, SubscriberQuery, TraceEvent, TraceTarget, TracedCallId};
 
 /// Maximum number of concurrent traces from one node. Every event is matched against each of them.
 pub const ACTIVE_TRACES_MAX: usize = 16;
@@ -49,23 +51,27 @@ impl TraceSubject {
         known.map_or_else(|| "-".to_owned(), |name| super::escape_for_display(name))
     }
 
-    fn matches(&self, query: &SubscriberQuery) -> bool {
+    pub(super) fn line(&self) -> AccessLineIds<'_> {
+        AccessLineIds {
+            calling_number: &self.calling_number,
+            circuit_id: &self.circuit_id,
+            remote_id: &self.remote_id,
+        }
+    }
+
+    fn matches(&self, filter: &TraceFilter) -> bool {
         let [lac, own] = [self.lac_address, self.address].map(|address| address.map(IpNet::from));
         let [link, delegated] = self.prefixes.map(|prefix| prefix.map(IpNet::V6));
         let call = SearchableCallFields {
             user: &self.user,
             site: &self.site,
-            line: AccessLineIds {
-                calling_number: &self.calling_number,
-                circuit_id: &self.circuit_id,
-                remote_id: &self.remote_id,
-            },
+            line: self.line(),
             lac: &self.lac,
             vrf: &self.vrf,
             further: self.further.as_deref(),
             networks: [lac, own, link, delegated, None],
         };
-        query.matches(&call).is_some()
+        filter.matches(&call)
     }
 }
 
@@ -80,7 +86,7 @@ pub struct RemoteTraceEvent {
 #[derive(Debug)]
 struct ActiveTrace {
     number: u64,
-    query: SubscriberQuery,
+    filter: TraceFilter,
     until: Instant,
     /// The member that requested the trace, or `None` for an operator on this node.
     member: Option<NodeId>,
@@ -96,6 +102,7 @@ struct ActiveTrace {
 pub struct Tracer {
     is_active: AtomicBool,
     watches: Mutex<Vec<ActiveTrace>>,
+    calls: Mutex<TracedCalls>,
     /// The event channels of operators on this node, by trace number.
     operators: Mutex<HashMap<u64, mpsc::Sender<TraceEvent>>>,
     outbox: (mpsc::Sender<RemoteTraceEvent>, Mutex<Option<mpsc::Receiver<RemoteTraceEvent>>>),
@@ -107,6 +114,7 @@ impl Default for Tracer {
         Self {
             is_active: AtomicBool::new(false),
             watches: Mutex::default(),
+            calls: Mutex::default(),
             operators: Mutex::default(),
             outbox: (sender, Mutex::new(Some(receiver))),
         }
@@ -119,18 +127,18 @@ impl Tracer {
         self.is_active.load(Relaxed)
     }
 
-    /// Starts a trace of `query` for an operator on this node. Returns `None` if too many traces are active.
+    /// Starts a trace of `target` for an operator on this node. Returns `None` if too many traces are active.
     pub fn begin(
         &self,
         number: u64,
-        query: SubscriberQuery,
+        target: &TraceTarget,
         time: Duration,
         events: mpsc::Sender<TraceEvent>,
     ) -> Option<()> {
         let until = Instant::now() + time;
         self.add_trace(ActiveTrace {
             number,
-            query,
+            filter: TraceFilter::new(target),
             until,
             member: None,
             is_renewed: false,
@@ -146,9 +154,9 @@ impl Tracer {
         self.retain(|watch| watch.number != number);
     }
 
-    /// Starts or renews a trace of `query` for an operator on another member, which must repeat the request
+    /// Starts or renews a trace of `target` for an operator on another member, which must repeat the request
     /// periodically.
-    pub fn begin_for(&self, member: NodeId, number: u64, query: SubscriberQuery) {
+    pub fn begin_for(&self, member: NodeId, number: u64, target: &TraceTarget) {
         let until = Instant::now() + REMOTE_TRACE_TIMEOUT;
         if let Some(watch) = self.watches.lock().iter_mut().find(|watch| watch.number == number) {
             (watch.until, watch.is_renewed) = (until, true);
@@ -156,7 +164,7 @@ impl Tracer {
         }
         let _ = self.add_trace(ActiveTrace {
             number,
-            query,
+            filter: TraceFilter::new(target),
             until,
             member: Some(member),
             is_renewed: false,
@@ -176,7 +184,7 @@ impl Tracer {
         self.retain(|watch| watch.until > Instant::now());
         let watches = self.watches.lock();
         let with = watches.iter().filter(|watch| watch.packets);
-        with.map(|watch| watch.query.clone()).collect()
+        with.flat_map(|watch| watch.filter.queries()).collect()
     }
 
     fn add_trace(&self, watch: ActiveTrace) -> Option<()> {
@@ -197,22 +205,36 @@ impl Tracer {
     fn retain(&self, keep: impl Fn(&ActiveTrace) -> bool) {
         let mut watches = self.watches.lock();
         watches.retain(keep);
-        self.is_active.store(!watches.is_empty(), Relaxed);
+        if self.is_active.swap(!watches.is_empty(), Relaxed) && watches.is_empty() {
+            *self.calls.lock() = TracedCalls::default();
+        }
     }
 
-    /// Returns whether any trace matches `subject`.
-    pub fn is_watched(&self, subject: &TraceSubject) -> bool {
-        self.watches.lock().iter().any(|watch| subject.matches(&watch.query))
+    /// As [`Self::tell`], for an event of a call. A trace that matches the call only now also gets its earlier events.
+    pub fn tell_of_call(&self, id: TracedCallId, subject: TraceSubject, line: TraceEvent) {
+        self.retain(|watch| watch.until > Instant::now());
+        let mut call = self.calls.lock().take(id, subject);
+        for watch in self.watches.lock().iter() {
+            if call.subject.matches(&watch.filter) {
+                call.lines_for(watch.number, &line).into_iter().for_each(|line| self.send(watch, line));
+            }
+        }
+        self.calls.lock().keep(id, call, line);
+    }
+
+    /// Must be called before the first event of a call, because peers reuse their IDs.
+    pub fn begin_call(&self, id: TracedCallId) {
+        self.calls.lock().forget(id);
     }
 
     /// Sends an event to every trace that matches `subject`. It never blocks, so a slow reader misses events.
     pub fn tell(&self, subject: &TraceSubject, line: &TraceEvent) {
-        self.send_to_matching(line, |watch| subject.matches(&watch.query));
+        self.send_to_matching(line, |watch| subject.matches(&watch.filter));
     }
 
     /// Sends a data packet event to every trace that matches `subject` and includes data packets.
     pub fn tell_packet(&self, subject: &TraceSubject, line: &TraceEvent) {
-        self.send_to_matching(line, |watch| watch.packets && subject.matches(&watch.query));
+        self.send_to_matching(line, |watch| watch.packets && subject.matches(&watch.filter));
     }
 
     /// Sends an event to every trace that includes data packets.
@@ -223,12 +245,15 @@ impl Tracer {
     fn send_to_matching(&self, line: &TraceEvent, is_match: impl Fn(&ActiveTrace) -> bool) {
         self.retain(|watch| watch.until > Instant::now());
         for watch in self.watches.lock().iter().filter(|watch| is_match(watch)) {
-            match watch.member {
-                None => self.deliver(watch.number, line.clone()),
-                Some(member) => {
-                    let line = line.clone();
-                    let _ = self.outbox.0.try_send(RemoteTraceEvent { member, number: watch.number, line });
-                }
+            self.send(watch, line.clone());
+        }
+    }
+
+    fn send(&self, watch: &ActiveTrace, line: TraceEvent) {
+        match watch.member {
+            None => self.deliver(watch.number, line),
+            Some(member) => {
+                _ = self.outbox.0.try_send(RemoteTraceEvent { member, number: watch.number, line })
             }
         }
     }
@@ -250,8 +275,34 @@ impl Tracer {
 mod tests {
     use super::*;
 
-    fn parse_query(text: &str) -> SubscriberQuery {
-        text.parse().expect("somebody")
+    #[test]
+    fn trace_by_name_gets_the_earlier_lines_of_that_call_once() {
+        let (tracer, tunnel) = (Tracer::default(), holdfast_protocol::TunnelId::new(1).expect("not zero"));
+        let [mut by_name, mut by_number] = [(1, "ada"), (2, "030123")].map(|(number, text)| {
+            let (events, received) = mpsc::channel(8);
+            tracer.begin(number, &TraceTarget::containing(text), Duration::from_secs(3_600), events);
+            received
+        });
+        let tell = |session, user: &str, number: &str, text: &str| {
+            let subject =
+                TraceSubject { user: user.into(), calling_number: number.into(), ..TraceSubject::default() };
+            tracer.tell_of_call(
+                (tunnel, session),
+                subject,
+                TraceEvent { text: text.into(), ..TraceEvent::default() },
+            );
+        };
+        tell(7, "", "", "a former call");
+        tracer.begin_call((tunnel, 7));
+        tell(7, "", "030123", "ICRQ");
+        tell(8, "", "", "another ICRQ");
+        tell(7, "ada", "030123", "login");
+        tell(8, "bob", "", "another login");
+        tell(7, "", "", "CDN");
+        for received in [&mut by_name, &mut by_number] {
+            let texts = Vec::from_iter(std::iter::from_fn(|| Some(received.try_recv().ok()?.text)));
+            assert_eq!(texts, ["ICRQ", "login", "CDN"]);
+        }
     }
 
     #[test]
@@ -261,8 +312,8 @@ mod tests {
         assert!(!tracer.is_active());
         let (events, mut received) = mpsc::channel(8);
         let hour = Duration::from_secs(3_600);
-        tracer.begin(1, parse_query("ada"), hour, events).expect("not full");
-        tracer.begin_for(NodeId::new(2), 9, parse_query("10.0.0.0/8"));
+        tracer.begin(1, &TraceTarget::containing("ada"), hour, events).expect("not full");
+        tracer.begin_for(NodeId::new(2), 9, &TraceTarget::containing("10.0.0.0/8"));
         tracer.tell(&ada, &TraceEvent::default());
         tracer.tell(&TraceSubject::default(), &TraceEvent::default());
         assert!(received.try_recv().is_ok() && received.try_recv().is_err());
@@ -272,7 +323,7 @@ mod tests {
         assert_eq!(outbox.try_recv().map(|told| (told.member, told.number)), Ok((NodeId::new(2), 9)));
         tracer.end(1);
         tracer.end(9);
-        assert!(!tracer.is_active() && !tracer.is_watched(&ada));
+        assert!(!tracer.is_active());
     }
 
     #[test]
@@ -280,11 +331,11 @@ mod tests {
         let tracer = Tracer::default();
         let begin = |number| {
             let (events, _) = mpsc::channel(1);
-            tracer.begin(number, parse_query("x"), Duration::from_secs(60), events)
+            tracer.begin(number, &TraceTarget::containing("x"), Duration::from_secs(60), events)
         };
         // A member's many short traces displace neither its long trace nor those of this node.
         for number in [100, 100].into_iter().chain(101..200) {
-            tracer.begin_for(NodeId::new(2), number, parse_query("x"));
+            tracer.begin_for(NodeId::new(2), number, &TraceTarget::containing("x"));
         }
         let remote = Vec::from_iter(tracer.watches.lock().iter().map(|watch| watch.number));
         assert_eq!(remote, Vec::from_iter([100].into_iter().chain(185..200)));
@@ -296,7 +347,8 @@ mod tests {
     fn trace_matches_ipv6_prefixes() {
         let subject =
             TraceSubject { prefixes: [None, "2001:db8:200::/56".parse().ok()], ..TraceSubject::default() };
-        assert!(subject.matches(&parse_query("2001:db8:200::/56")));
-        assert!(!subject.matches(&parse_query("2001:db8:300::/56")));
+        let matches = |text| subject.matches(&TraceFilter::new(&TraceTarget::containing(text)));
+        assert!(matches("2001:db8:200::/56"));
+        assert!(!matches("2001:db8:300::/56"));
     }
 }

@@ -44,7 +44,7 @@ use super::context::StuckSetupCheck;
 use super::login::{authorization, ipv6_prefixes, stale_session_and_stop_wait};
 use super::overload::setup_pacing::SessionStartParams;
 use super::panic_recovery::{PanicHistory, catch_panic};
-use super::trace_events::{SessionEvent, TraceBuffer};
+use super::trace_events::{SessionEvent, trace_session};
 use super::{Output, ShardContext, TimerKey, TunnelInput, sites};
 
 /// While this node has no lease (the cluster leader's time-limited permission to send), a session's timers
@@ -119,7 +119,6 @@ pub struct SessionEngine {
     panics: PanicHistory,
     /// How many changes the table has rejected since it last accepted one.
     refusals: u32,
-    traced: TraceBuffer,
     /// Set when the table has rejected a change. The tunnel then ignores this session's updates until the
     /// restored core sends [`SessionRequest::BegunAnew`].
     restarting: bool,
@@ -237,7 +236,6 @@ impl SessionEngine {
             last_received: None,
             panics: PanicHistory::default(),
             refusals: 0,
-            traced: TraceBuffer::default(),
             restarting: false,
             given_up: false,
             is_stuck_in_ncp: false,
@@ -460,13 +458,13 @@ impl SessionEngine {
     }
 
     /// Reports an event to the traces of this session. Without an active trace, it only reads a flag.
-    fn trace<'a>(&mut self, event: impl FnOnce() -> SessionEvent<'a>) {
+    fn trace<'a>(&self, event: impl FnOnce() -> SessionEvent<'a>) {
         let shared = &self.shard.shared;
         if !shared.table.published().tracer.is_active() {
             return;
         }
         if let Some(core) = &self.core {
-            self.traced.note(shared, (self.tunnel, self.id), core, &event());
+            trace_session(shared, (self.tunnel, self.id), core, &event());
         }
     }
 

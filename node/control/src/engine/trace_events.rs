@@ -1,6 +1,5 @@
 //! Produces the lines of `holdfast trace` for control messages, PPP frames and login decisions.
 
-use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
 use holdfast_api::support::{
@@ -14,14 +13,9 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial, Session};
 use holdfast_ppp::frame;
 use holdfast_ppp::iana::protocol;
-use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use super::ControlPlaneState;
-
-/// How many trace lines of a session are buffered until its user name is known.
-const BUFFERED_LINES_MAX: usize = 64;
-/// How long buffered lines stay valid, in microseconds.
-const BUFFERED_LINE_MAX_AGE_US: u64 = 120_000_000;
 
 /// A session event that can be traced.
 #[derive(Debug)]
@@ -63,48 +57,20 @@ fn describe_grant(grant: &AuthorizedLogin) -> String {
     what.join(", ")
 }
 
-/// The trace buffer of one session.
-#[derive(Debug, Default)]
-pub(crate) struct TraceBuffer {
-    early: VecDeque<TraceEvent>,
-}
-
-impl TraceBuffer {
-    /// Reports or buffers an event. It must be called only while a trace is active.
-    pub(crate) fn note(
-        &mut self,
-        shared: &ControlPlaneState,
-        ids: SessionIds,
-        core: &Session,
-        event: &SessionEvent<'_>,
-    ) {
-        let row = core.row();
-        let mut subject = subscriber(shared, ids.0, row);
-        if subject.user.is_empty() {
-            subject.user = core.name().to_vec();
-        }
-        let tracer = &shared.table.published().tracer;
-        let is_watched = tracer.is_watched(&subject);
-        if !is_watched && !subject.user.is_empty() {
-            self.early = VecDeque::new();
-            return;
-        }
-        let line = line(shared, ids, row, &subject, event);
-        if is_watched {
-            let early = std::mem::take(&mut self.early).into_iter();
-            // Skip old lines that an earlier trace has left in the buffer.
-            for mut early in early.filter(|early| early.at_us + BUFFERED_LINE_MAX_AGE_US >= line.at_us) {
-                early.who = subject.name();
-                tracer.tell(&subject, &early);
-            }
-            tracer.tell(&subject, &line);
-        } else {
-            if self.early.len() == BUFFERED_LINES_MAX {
-                self.early.pop_front();
-            }
-            self.early.push_back(line);
-        }
+/// Traces an event of a session. It must be called only while a trace is active.
+pub(crate) fn trace_session(
+    shared: &ControlPlaneState,
+    ids: SessionIds,
+    core: &Session,
+    event: &SessionEvent<'_>,
+) {
+    let row = core.row();
+    let mut subject = subscriber(shared, ids.0, row);
+    if subject.user.is_empty() {
+        subject.user = core.name().to_vec();
     }
+    let line = line(shared, ids, row, &subject, event);
+    shared.table.published().tracer.tell_of_call((ids.0, row.peer_session_id), subject, line);
 }
 
 fn line(
@@ -187,10 +153,35 @@ fn trace_decoded_control(
     call: TracedControlMessage,
 ) {
     let Some(text) = call.text else { return };
-    let subject = TraceSubject { calling_number: call.calling_number, ..subject(shared, tunnel) };
-    let line =
-        TraceEvent { came: inbound, text, datagram: call.datagram, ..of_tunnel(shared, tunnel, &subject) };
-    shared.table.published().tracer.tell(&subject, &line);
+    let [theirs, ours] = if inbound { call.session_ids } else { [call.session_ids[1], call.session_ids[0]] };
+    // The low half of an L2TPv3 session ID is the ID within the tunnel.
+    let session = SessionId::new(ours as u16);
+    let row = session.and_then(|session| Some(shared.directory.session(tunnel, session)?.row));
+    let [circuit_id, remote_id] = call.agent_ids;
+    let subject = match &row {
+        Some(row) => subscriber(shared, tunnel, row),
+        None => TraceSubject {
+            calling_number: call.calling_number,
+            circuit_id,
+            remote_id,
+            ..subject(shared, tunnel)
+        },
+    };
+    let line = TraceEvent {
+        session: session.map_or(0, |session| session.get().into()),
+        came: inbound,
+        text,
+        datagram: call.datagram,
+        ..of_tunnel(shared, tunnel, &subject)
+    };
+    let (tracer, theirs) = (&shared.table.published().tracer, row.map_or(theirs, |row| row.peer_session_id));
+    if call.begins_call {
+        tracer.begin_call((tunnel, theirs));
+    }
+    match theirs {
+        0 => tracer.tell(&subject, &line),
+        _ => tracer.tell_of_call((tunnel, theirs), subject, line),
+    }
 }
 
 /// Traces a LAC's first message, or the refusal of that message.

@@ -27,7 +27,12 @@ impl ApiBackend for NodeBackend {
                 Answer::list(self.dismiss(&subject, code.as_deref()).await?, Reply::Problem)
             }
             Request::Trace { who, seconds, packets } => {
-                Answer::Trace(self.trace(&who, Duration::from_secs(seconds), !packets.is_empty()).await?)
+                let request = crate::TraceRequest {
+                    who: &who,
+                    with_packets: !packets.is_empty(),
+                    ..Default::default()
+                };
+                Answer::Trace(self.trace(request, Duration::from_secs(seconds)).await?)
             }
             Request::Status { counters } => Reply::Status(Box::new(self.status(counters).await?)).into(),
             Request::Why { who, all } => Reply::Why(Box::new(self.why(&who, all).await?)).into(),

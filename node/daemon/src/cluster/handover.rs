@@ -205,8 +205,7 @@ fn stopped_meanwhile(node: NodeId) -> ApiError {
 
 /// Makes a drained node transfer the leadership, if it is the leader.
 async fn transfer_leadership_from(shared: &NodeHandles, members: &Members, drained: NodeId) {
-    let leads = || shared.table.published().status().leader_id == drained;
-    if !leads() {
+    if shared.table.published().status().leader_id != drained {
         return;
     }
     if drained == shared.table.published().me() {
@@ -215,7 +214,8 @@ async fn transfer_leadership_from(shared: &NodeHandles, members: &Members, drain
     let request = HandoverRequest { lead: true, ..HandoverRequest::default() };
     members.peers().send(drained, Frame::Message(HandoverMessage::HandOver(request).encode()));
     let until = Instant::now() + LEADERSHIP_TRANSFER_TIMEOUT;
-    while leads() && Instant::now() < until {
+    let is_settled = || ![drained, NodeId::NONE].contains(&shared.table.published().status().leader_id);
+    while !is_settled() && Instant::now() < until {
         sleep(POLL_INTERVAL).await;
     }
 }

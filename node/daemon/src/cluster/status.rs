@@ -83,6 +83,7 @@ pub(crate) async fn show(
         cluster_id: config.cluster.as_ref().map_or_else(String::new, |cluster| cluster.id.clone()),
         node: config.node.id,
         leader: table.leader_id,
+        service: process.service(shared),
         term: table.term,
         table_version,
         finalization: process.finalization.pending(shared),

@@ -62,7 +62,7 @@ pub(crate) async fn run(
 fn apply(backend: &NodeBackend, plan: Plan) -> Result<ReloadReport, String> {
     let (shared, filters, log) = (&backend.shared, &backend.process.filters, &backend.log);
     let Plan { config, mut report, bird_version, .. } = plan;
-    let ReloadReport { applied, needs_restart, .. } = &mut report;
+    let ReloadReport { applied, needs_restart, warnings, .. } = &mut report;
     let networks = PoolNetworks::of(&config);
     if networks != PoolNetworks::of(&shared.config.load()) && !shared.table.set_pools(networks) {
         // Nothing is applied yet, so the next reload finds the same difference.
@@ -87,15 +87,14 @@ fn apply(backend: &NodeBackend, plan: Plan) -> Result<ReloadReport, String> {
     let new = Arc::new(Filters::new(&config.filters, &filters.load()));
     filters.store(new.clone());
     if !shared.table.set_filters(new) {
-        needs_restart
-            .push("filter: the session table is too busy to apply the filters; reload again".to_owned());
+        warnings.push("filter: the session table is too busy to apply the filters; reload again".to_owned());
     }
     shared.engine.subscribers.users.store(Arc::new(LocalUsers::from_config(&config)));
     if let Some(members) = &shared.members {
         members.reconfigure(&config);
         match renew_certificate(members, &config) {
             Some(Ok(text)) => applied.push(text),
-            Some(Err(text)) => needs_restart.push(text),
+            Some(Err(text)) => warnings.push(text),
             None => {}
         }
     }
@@ -106,8 +105,7 @@ fn apply(backend: &NodeBackend, plan: Plan) -> Result<ReloadReport, String> {
     // The next query shows the new names. If the table is too busy now, a background task tries again.
     shared.table.follow_renames();
     if !serve_corrected_vrfs(shared) {
-        needs_restart
-            .push("vrf: the session table is too busy to update the sessions; reload again".to_owned());
+        warnings.push("vrf: the session table is too busy to update the sessions; reload again".to_owned());
     }
     shared.engine.subscribers.link_configs.clear();
     shared.engine.publish_limits();

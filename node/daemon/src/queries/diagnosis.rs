@@ -151,6 +151,10 @@ fn merged(info: &SessionInfo, observed: &[&SessionDiagnostics]) -> Diagnosis {
         is_shaped: observed.iter().any(|one| one.is_shaped),
         rate_down_nodes: nodes(|one| one.divides_down),
         rate_up_nodes: nodes(|one| one.divides_up),
+        unexpected_source: observed
+            .iter()
+            .find_map(|one| one.unexpected_source.clone())
+            .filter(|_| !observed.iter().any(|one| one.hears_peer)),
         unacknowledged: most(|one| one.unacknowledged),
         unacknowledged_by_next_lns: most(|one| one.unacknowledged_by_next_lns),
         ipsec: observed.iter().find_map(|one| one.ipsec.clone()).map(Into::into),

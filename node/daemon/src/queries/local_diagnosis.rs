@@ -156,6 +156,8 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
             }),
             drops: legs.flat_map(|leg| drops(shared, leg)).collect(),
             is_shaped: is_shaped(shared, *ids),
+            hears_peer: directory.read_tunnel(ids.0, super::moved_peers::is_heard).unwrap_or(false),
+            unexpected_source: super::moved_peers::new_source(shared, ids.0).map(|it| it.to_string()),
             divides_down: own_id_if_divided(shared, *ids, Direction::Down),
             divides_up: own_id_if_divided(shared, *ids, Direction::Up),
             phase: progress.as_ref().map_or("", |known| known.phase.key()).to_owned(),

@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::{ApiError, ClusterOperation, Condition, ConditionCode, ErrorCode, NodeStatus};
+use holdfast_api::{
+    ApiError, ClusterOperation, Condition, ConditionCode, ErrorCode, NodeStatus, SessionInfo,
+};
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
@@ -38,6 +40,24 @@ pub struct ProblemCache {
 impl ProblemCache {
     pub(crate) fn note_report(&self, now: Duration, from: NodeId, problems: Vec<Condition>) {
         self.reports.lock().insert(now, from, problems);
+    }
+
+    /// Returns the last known problems that impair the other members which serve these sessions.
+    pub(crate) fn of_other_owners(&self, me: NodeId, sessions: &[SessionInfo]) -> Vec<String> {
+        use ConditionCode::{
+            HostState, Hung, Isolated, NoQuorum, NotAnnounced, Stalling, TableFailed, VrfDown,
+        };
+        let impairs = |it: &Condition, session: &SessionInfo| {
+            it.node == session.owner.get()
+                && (it.is_any(&[HostState, Hung, Isolated, NoQuorum, NotAnnounced, Stalling, TableFailed])
+                    || (it.is_any(&[VrfDown]) && it.subject == session.vrf))
+        };
+        let latest = self.latest.borrow();
+        let found =
+            latest.iter().filter(|it| it.node != me.get() && sessions.iter().any(|one| impairs(it, one)));
+        found
+            .map(|it| format!("node {}, which serves the session, reports that {}", it.node, it.text))
+            .collect()
     }
 
     /// Returns the other members' problems. Those of an unresponsive member stay until it reports or is removed.
@@ -90,6 +110,7 @@ pub(crate) async fn keep_checking(backend: Arc<NodeBackend>) {
     let check_silence = async {
         loop {
             sleep(INTERVAL).await;
+            super::moved_peers::log(&backend.shared);
             let silent = super::quality::silent_lacs::find(&backend.shared).await;
             *backend.process.problems.silent_lacs.lock() = silent;
         }

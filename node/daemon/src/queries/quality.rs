@@ -174,11 +174,17 @@ pub(crate) async fn lacs(shared: &NodeHandles, quality: &Arc<LineQualityHandle>)
     let range = SeriesKeyRange { keys: SeriesKey::LACS, most: u16::MAX.into() };
     let (found, now) = (quality.query(range, BinWidth::Fine, RECENT_S).await, clock::unix().as_secs());
     let sessions = sessions_by_tunnel(shared);
+    // The bins from before the loss of the quorum lack the traffic of the lost members.
+    let outage = shared.members.as_ref().filter(|members| members.lacks_quorum());
+    let outage = outage.map(|members| clock::since_boot().saturating_sub(members.fresh_until()).as_secs());
+    let complete_from = BinWidth::Fine
+        .start(now.saturating_sub(RECENT_S))
+        .max(outage.map_or(0, |ago| now.saturating_sub(ago)));
     let info = |((host_name, address), lac): ((Arc<[u8]>, IpAddr), ConnectedLac)| {
-        let recent =
-            found.series.get(&SeriesKey::of_lac(address, &host_name)).map(|series| recent(series, now));
-        let rates = recent.as_ref().filter(|recent| recent.seconds > 0).map(Measurement::rates);
-        let recent = recent.unwrap_or_default();
+        let series = found.series.get(&SeriesKey::of_lac(address, &host_name));
+        let complete = series.map(|series| measurement(complete_from, &series.sum(complete_from..)));
+        let rates = complete.as_ref().filter(|complete| complete.seconds > 0).map(Measurement::rates);
+        let recent = series.map(|series| recent(series, now)).unwrap_or_default();
         let sessions = lac.tunnels.iter().filter_map(|tunnel| sessions.get(tunnel)).sum();
         LacInfo {
             host_name: names::text(&host_name),
@@ -340,7 +346,10 @@ fn connected(shared: &NodeHandles) -> BTreeMap<(Arc<[u8]>, IpAddr), ConnectedLac
 }
 
 /// Returns the series key and the tunnels of the LAC or `[[lac]]` with this name.
-fn resolve_lac(shared: &NodeHandles, name: &str) -> Result<(SeriesKey, BTreeSet<TunnelId>), ApiError> {
+pub(super) fn resolve_lac(
+    shared: &NodeHandles,
+    name: &str,
+) -> Result<(SeriesKey, BTreeSet<TunnelId>), ApiError> {
     if shared.config.load().lac_named(name).is_some() {
         let tunnels = shared.directory.tunnels_where(|facts| *facts.profile == *name);
         return Ok((SeriesKey::of_profile(name), tunnels));

@@ -116,6 +116,12 @@ impl RealmView {
             elsewhere: self.all_redacted(full.elsewhere),
             past: full.past,
             past_more: full.past_more,
+            failed_in_a_row: full.failed_in_a_row,
+            service: full.service,
+            // A reseller learns that the LNS is at fault, but nothing about its nodes.
+            hindrances: Vec::from_iter(
+                full.hindrances.first().map(|_| "one of its nodes is impaired".to_owned()),
+            ),
             // The numbers are those of all realms.
             mass_redial: full.mass_redial.as_ref().map(|_| "a mass redial is in progress".to_owned()),
             ..WhyReport::default()

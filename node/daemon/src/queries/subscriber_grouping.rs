@@ -13,6 +13,7 @@ use holdfast_telemetry::names;
 pub(crate) enum MatchedCall<'a> {
     Online(SearchableCallFields<'a>),
     Connecting(SearchableCallFields<'a>),
+    Disconnecting(SearchableCallFields<'a>),
     Unverified(SearchableCallFields<'a>, Unverified),
     Past(&'a CallRecord),
 }
@@ -20,7 +21,10 @@ pub(crate) enum MatchedCall<'a> {
 impl MatchedCall<'_> {
     fn identity(&self) -> SearchableCallFields<'_> {
         match self {
-            Self::Online(identity) | Self::Connecting(identity) | Self::Unverified(identity, _) => *identity,
+            Self::Online(identity)
+            | Self::Connecting(identity)
+            | Self::Disconnecting(identity)
+            | Self::Unverified(identity, _) => *identity,
             Self::Past(record) => record.identity(),
         }
     }
@@ -29,7 +33,7 @@ impl MatchedCall<'_> {
     fn sort_key(&self) -> (u8, Reverse<u64>) {
         match self {
             Self::Online(_) => (0, Reverse(0)),
-            Self::Unverified(..) | Self::Connecting(_) => (1, Reverse(0)),
+            Self::Unverified(..) | Self::Connecting(_) | Self::Disconnecting(_) => (1, Reverse(0)),
             Self::Past(record) => (2, Reverse(record.over_ms)),
         }
     }
@@ -39,6 +43,7 @@ impl MatchedCall<'_> {
         let (state, past) = match self {
             Self::Online(_) | Self::Unverified(..) => ("online", None),
             Self::Connecting(_) => ("connecting", None),
+            Self::Disconnecting(_) => ("disconnecting", None),
             Self::Past(record) => ("offline", Some(record)),
         };
         let unverified = match self {
@@ -60,8 +65,11 @@ impl MatchedCall<'_> {
     }
 }
 
-/// Returns the first `most` subscribers that these calls belong to, and the total number of subscribers.
-pub(crate) fn group_calls(mut calls: Vec<MatchedCall<'_>>, most: usize) -> (Vec<Subscriber>, u64) {
+/// Returns a `page` of the subscribers that these calls belong to, and the total number of subscribers.
+pub(crate) fn group_calls(
+    mut calls: Vec<MatchedCall<'_>>,
+    page: std::ops::Range<usize>,
+) -> (Vec<Subscriber>, u64) {
     calls.sort_by_key(MatchedCall::sort_key);
     let (mut named, mut indexes) = (HashSet::with_capacity(calls.len()), Vec::new());
     let mut unnamed = BTreeMap::new();
@@ -82,7 +90,7 @@ pub(crate) fn group_calls(mut calls: Vec<MatchedCall<'_>>, most: usize) -> (Vec<
     }
     indexes.extend(unnamed.into_values());
     indexes.sort_unstable();
-    let shown = indexes.iter().take(most).map(|at| calls[*at].subscriber());
+    let shown = indexes.iter().take(page.end).skip(page.start).map(|at| calls[*at].subscriber());
     (shown.collect(), indexes.len() as u64)
 }
 
@@ -102,7 +110,8 @@ mod tests {
             [past("bob", "2", 1), past("ANN", "1", 5), past("", "1", 9), past("", "3", 7), past("", "", 8)];
         let online =
             MatchedCall::Online(SearchableCallFields { user: b"ann", ..SearchableCallFields::default() });
-        let (shown, total) = group_calls(records.iter().map(MatchedCall::Past).chain([online]).collect(), 2);
+        let (shown, total) =
+            group_calls(records.iter().map(MatchedCall::Past).chain([online]).collect(), 0..2);
         let shown: Vec<_> = shown.iter().map(|one| (&*one.user, &*one.calling_number, &*one.state)).collect();
         assert_eq!((shown, total), (vec![("ann", "", "online"), ("", "3", "offline")], 3));
     }

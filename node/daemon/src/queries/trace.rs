@@ -1,9 +1,11 @@
 //! The daemon's side of `holdfast trace`: streams a subscriber's negotiation live, whichever node handles it.
 
+mod target;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::support::{ACTIVE_TRACES_MAX, SubscriberQuery, TraceEvent};
+use holdfast_api::support::{ACTIVE_TRACES_MAX, SubscriberQuery, TraceEvent, TraceTarget};
 use holdfast_api::{ApiError, ErrorCode, TraceLine};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::trace_events::{report_missed_packets, trace_packet};
@@ -18,6 +20,8 @@ use tokio::time::{sleep, timeout};
 
 use super::search::{self, ConnectingUserNames};
 use super::why;
+use crate::ProcessState;
+pub use target::TraceRequest;
 
 /// The maximum number of trace lines queued for the operator. Further lines are dropped.
 const QUEUED_LINES_MAX: usize = 4_096;
@@ -33,21 +37,22 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Starts a trace. It ends after `time`, or when the receiver is dropped.
-pub(crate) fn begin(
+pub(crate) async fn begin(
     shared: &Arc<NodeHandles>,
-    query: &str,
+    process: &Arc<ProcessState>,
+    request: TraceRequest<'_>,
     time: Duration,
-    with_packets: bool,
 ) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
-    let parsed = why::parse_search_text(query)?;
+    let with_packets = request.with_packets;
     if with_packets {
-        may_show_packets(shared, &parsed)?;
+        may_show_packets(shared, &why::parse_search_text(request.who)?)?;
     }
+    let target = target::resolve(shared, process, request).await?;
     let time = time.min(TIME_MAX);
     let (lines, events) = mpsc::channel(QUEUED_LINES_MAX);
     let number = rand::random();
     let tracer = &shared.table.published().tracer;
-    tracer.begin(number, parsed, time, lines).ok_or_else(|| {
+    tracer.begin(number, &target, time, lines).ok_or_else(|| {
         let text = format!("{ACTIVE_TRACES_MAX} traces are already running; stop one of them");
         ApiError::new(ErrorCode::Unavailable, text)
     })?;
@@ -55,13 +60,13 @@ pub(crate) fn begin(
         tracer.add_packets(number);
     }
     let (operator, output) = mpsc::channel(1);
-    let (shared, query) = (shared.clone(), query.to_owned());
+    let shared = shared.clone();
     tokio::spawn(async move {
         tokio::select! {
             () = forward_to_operator(events, &operator) => {}
             () = sleep(time) => {}
             () = operator.closed() => {}
-            never = request_from_members(&shared, number, &query, with_packets) => never,
+            never = request_from_members(&shared, number, &target, with_packets) => never,
         }
         shared.table.published().tracer.end(number);
     });
@@ -109,10 +114,15 @@ async fn forward_to_operator(mut events: mpsc::Receiver<TraceEvent>, operator: &
     }
 }
 
-async fn request_from_members(shared: &NodeHandles, number: u64, query: &str, with_packets: bool) -> ! {
+async fn request_from_members(
+    shared: &NodeHandles,
+    number: u64,
+    target: &TraceTarget,
+    with_packets: bool,
+) -> ! {
     loop {
         if let Some(members) = &shared.members {
-            members.peers().broadcast(&trace_messages::encode_trace(number, query));
+            members.peers().broadcast(&trace_messages::encode_trace(number, target));
             if with_packets {
                 members.peers().broadcast(&trace_messages::encode_packets(number));
             }

@@ -1,6 +1,7 @@
 //! The queries that the HTTP API and the console need beyond those of the control socket: the problems and
 //! events of the whole cluster, single sessions, and pages of search results.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use holdfast_api::frontend::top_sessions::TopSessionsCollector;
@@ -8,6 +9,7 @@ use holdfast_api::support::RealmFilter;
 use holdfast_api::{
     ApiError, Condition, ErrorCode, LacInfo, Page, PastCall, SessionInfo, TunnelOrSessionId, WhyReport,
 };
+use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_monitoring::history::CallEvent;
 use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::names;
@@ -22,6 +24,9 @@ use crate::cluster::member_rpc::MemberRpc;
 
 /// The console's search stops counting at this many matches, and reports "at least".
 const SEARCH_COUNTED: usize = 2_000;
+
+/// The number of subscribers that a search lists at once.
+pub const SEARCH_PAGE: usize = super::local_diagnosis::SESSIONS_MAX;
 
 /// Something that happened to a call.
 #[derive(Debug)]
@@ -91,10 +96,30 @@ impl NodeBackend {
     }
 
     /// As `NodeBackend::why`, but it stops counting at [`SEARCH_COUNTED`], so that a vague text is answered
-    /// quickly too.
-    pub async fn search(&self, text: &str) -> Result<WhyReport, ApiError> {
-        let query = why::parse_search_text(text)?.stopping_at(SEARCH_COUNTED);
+    /// quickly too. The list of subscribers begins after the first `skipped`.
+    pub async fn search(&self, text: &str, skipped: usize) -> Result<WhyReport, ApiError> {
+        let mut query = why::parse_search_text(text)?.stopping_at(SEARCH_COUNTED);
+        query.skipped = skipped;
         why::build_report(&self.shared, &self.process, text, query).await
+    }
+
+    /// Some `rows` of the sessions of a LAC or `[[lac]]`, sorted by user name, and the number of all.
+    pub async fn sessions_of_lac(
+        &self,
+        name: &str,
+        rows: Range<usize>,
+    ) -> Result<(Vec<SessionInfo>, usize), ApiError> {
+        let (node, name) = (self.clone(), self.qualify_gone_lac(name.to_owned()));
+        why::blocking(move || {
+            let (_, tunnels) = super::quality::resolve_lac(&node.shared, &name)?;
+            let mut all = node.shared.directory.select(usize::MAX, |ids, facts| {
+                tunnels.contains(&ids.0) && SessionKind::of(&facts.row).is_listed()
+            });
+            all.sort_unstable_by(|(id, one), (next, other)| (one.user(), id).cmp(&(other.user(), next)));
+            let page = all.iter().take(rows.end).skip(rows.start);
+            Ok((page.map(why::session_info_builder(&node.shared, &node.process)).collect(), all.len()))
+        })
+        .await
     }
 
     /// A page of the sessions that match a search text, in the order of their IDs.

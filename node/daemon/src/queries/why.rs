@@ -22,6 +22,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::rows::ethernet::display_name;
 use holdfast_lns::rows::session_kind::is_connecting;
+use holdfast_lns::rows::terminating;
 use holdfast_members::diagnostic_queries::DiagnosticQuery;
 use holdfast_members::fitness::MissingCapability;
 use holdfast_monitoring::history::{CallRecord, HistoryReader, MatchingCalls};
@@ -51,15 +52,33 @@ pub(crate) async fn build_report(
     query: SubscriberQuery,
 ) -> Result<WhyReport, ApiError> {
     let names = find_connecting_calls(shared, text).await?;
-    let (node, own, mut history) = (shared.clone(), process.clone(), process.history.reader().await);
-    let mut report =
-        blocking(move || search_locally(&node, &own, &mut history, &query, &names).map_err(unreadable))
-            .await?;
+    let mut report = search(shared, process, query, names).await?;
     diagnosis::add_to_sessions(shared, process, &mut report.sessions).await;
     diagnosis::add_to_sessions(shared, process, report.unnamed_session.as_mut_slice()).await;
     // Drop the unnamed call if it has a name by now: the search did not match that name, so the call is
     // another user's.
     report.unnamed_session.take_if(|session| !session.user.is_empty());
+    Ok(report)
+}
+
+/// Builds a report from this node's sessions and history, without asking other members.
+pub(crate) async fn search(
+    shared: &Arc<NodeHandles>,
+    process: &Arc<ProcessState>,
+    query: SubscriberQuery,
+    names: ConnectingUserNames,
+) -> Result<WhyReport, ApiError> {
+    let attempt = async || {
+        let (node, own, query, names) = (shared.clone(), process.clone(), query.clone(), names.clone());
+        let mut history = process.history.reader().await;
+        blocking(move || search_locally(&node, &own, &mut history, &query, &names).map_err(unreadable)).await
+    };
+    let (is_behind, report) = (process.history.is_behind(), attempt().await?);
+    // A call that has just ended is neither a session nor in the history.
+    if is_behind && report.sessions.is_empty() {
+        process.history.flush().await;
+        return attempt().await;
+    }
     Ok(report)
 }
 
@@ -141,13 +160,15 @@ fn search_locally(
     let current = found.iter().zip(&vrfs).map(|((ids, row), vrf)| {
         let call = SearchableCallFields { vrf, ..search::identity(*ids, row, names) };
         match row.grant.unverified.as_deref().cloned() {
+            _ if terminating::terminate_cause(row).is_some() => MatchedCall::Disconnecting(call),
             _ if is_connecting(row) => MatchedCall::Connecting(call),
             Some(mark) => MatchedCall::Unverified(call, mark),
             None => MatchedCall::Online(call),
         }
     });
     let calls = current.chain(past.subscribers.values().map(MatchedCall::Past));
-    let (subscribers, subscribers_total) = subscriber_grouping::group_calls(calls.collect(), SHOWN);
+    let (subscribers, subscribers_total) =
+        subscriber_grouping::group_calls(calls.collect(), query.skipped..query.skipped.saturating_add(SHOWN));
     let newest = past.records.first();
     let together = newest.map(|newest| history.together(newest)).transpose()?;
     let sessions: Vec<SessionInfo> =
@@ -174,6 +195,8 @@ fn search_locally(
         sessions,
         past: past.records.iter().map(past_call).collect(),
         past_more: past.more,
+        failed_in_a_row: past.failed_in_a_row,
+        service: process.service(shared),
         outages: process.history.outages().outages_of(&past.records),
         together: together.unwrap_or_default(),
         since_unix_s: history.since_ms()?.map(|since| since / 1_000),
@@ -232,9 +255,10 @@ fn has_tunnel(shared: &NodeHandles, lac: &CallRecord) -> bool {
 /// sessions.
 fn node_problems(shared: &NodeHandles, process: &ProcessState, sessions: &[SessionInfo]) -> Vec<String> {
     let me = shared.config.load().node.id;
-    // If this node's session table has failed ("frozen"), the owners that it lists are outdated.
-    let is_frozen = shared.table.published().frozen().is_some();
-    let is_ours = is_frozen || sessions.is_empty() || sessions.iter().any(|session| session.owner == me);
+    // Without a quorum, the owners that this node lists are outdated.
+    let is_ours = process.service(shared).is_last_known()
+        || sessions.is_empty()
+        || sessions.iter().any(|session| session.owner == me);
     let ours = process.hindrances(shared).into_iter().filter(|_| is_ours);
     let ours = ours.filter(|one| !matches!(one, ServiceProblem::Unfit(_)));
     // Without a quorum, this node serves all sessions, whichever node owns them.
@@ -251,6 +275,7 @@ fn node_problems(shared: &NodeHandles, process: &ProcessState, sessions: &[Sessi
         .chain(vrfs.map(|condition| condition.text))
         .chain(ours.map(|one| one.text()))
         .chain(reachability_warnings(shared, sessions))
+        .chain(process.problems.of_other_owners(me, sessions))
         .chain(missing_resources(shared, sessions))
         .collect()
 }

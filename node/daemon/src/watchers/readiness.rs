@@ -8,13 +8,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use holdfast_api::{Condition, ConditionCode, TableFailure};
+use holdfast_api::{Condition, ConditionCode, Service, TableFailure};
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::reachability::{Extent, Reachability};
 use holdfast_config::Config;
 use holdfast_control::engine::AdmissionState;
 use holdfast_io::ThreadProgressRegistry;
 use holdfast_io::anycast::AnnouncementLevel;
+use holdfast_lns::ride_through::decision::RideThroughMode;
 use holdfast_members::fitness::MissingCapability;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_table::RuntimeHandles;
@@ -52,6 +53,8 @@ pub struct ReadinessInputs {
     pub is_loading: bool,
     /// The node cannot reach a quorum.
     pub lacks_quorum: bool,
+    /// Whether the node keeps the tunnels alive without a quorum.
+    pub ride_through: RideThroughMode,
     /// The node is a witness (a member that only votes), and no longer owns any tunnels.
     pub is_witness: bool,
     /// The reachability of the LACs and the core. `None` before the first check.
@@ -91,8 +94,8 @@ pub enum NotAnnouncedReason {
 pub enum ServiceProblem {
     /// The node is out of sync with the leader, and forwards nothing.
     Isolated,
-    /// The node cannot reach a quorum.
-    NoQuorum,
+    /// The node cannot reach a quorum, which leaves it this service.
+    NoQuorum(Service),
     /// The node has no route to the LACs.
     NoRouteToLacs,
     /// The node has no route to the core.
@@ -147,6 +150,7 @@ fn gather_inputs(common: &RuntimeHandles, gate: &AdmissionState, routing: &Routi
             && !check(&|members| members.is_any_stopping())
             && common.table.published().ride_through.recent_outage(common.now().elapsed_ms).is_none(),
         lacks_quorum: check(&|members| members.lacks_quorum()),
+        ride_through: common.table.published().ride_through.decision().mode,
         is_witness: check(&|members| members.is_witness(node))
             && common.table.published().own_groups().next().is_none(),
         reachability: routing.reachability,
@@ -211,6 +215,21 @@ impl ReadinessInputs {
         }
     }
 
+    /// Assesses what subscribers get from this node.
+    pub fn service(&self) -> Service {
+        let has_routes = self.reachability.is_none_or(|reach| reach.perhaps() == Extent::Whole);
+        let is_announced = matches!(self.why_not_announced(), None | Some(NotAnnouncedReason::Unknown));
+        let forwards = has_routes && is_announced && !self.ends;
+        match (self.lacks_quorum || self.frozen.is_some(), self.ride_through) {
+            _ if self.is_isolated || self.is_removed => Service::Nobody,
+            (false, _) if forwards || self.is_witness => Service::Normal,
+            (false, _) => Service::NotForwarding,
+            (true, _) if !forwards || self.is_witness => Service::Nobody,
+            (true, RideThroughMode::Unable(_)) => Service::Expiring,
+            (true, RideThroughMode::Normal | RideThroughMode::Riding { .. }) => Service::Established,
+        }
+    }
+
     /// Like [`Self::standing`], for a node whose level has been `current`.
     ///
     /// A node announces its routes while it is loading if no other member is healthy. When one recovers, the
@@ -250,7 +269,7 @@ impl ReadinessInputs {
             self.frozen.clone().map(ServiceProblem::Frozen),
             self.is_isolated.then_some(ServiceProblem::Isolated),
             (self.health == Health::Hung).then_some(ServiceProblem::Hung),
-            self.lacks_quorum.then_some(ServiceProblem::NoQuorum),
+            self.lacks_quorum.then_some(ServiceProblem::NoQuorum(self.service())),
             (self.health == Health::Stalling).then_some(ServiceProblem::Stalling),
             (!reach.lacs.is_sure()).then_some(ServiceProblem::NoRouteToLacs),
             (!reach.core.is_sure()).then_some(ServiceProblem::NoRouteToCore),
@@ -271,7 +290,7 @@ impl ServiceProblem {
     pub fn condition(&self) -> Condition {
         let code = match self {
             Self::Isolated => ConditionCode::Isolated,
-            Self::NoQuorum => ConditionCode::NoQuorum,
+            Self::NoQuorum(_) => ConditionCode::NoQuorum,
             Self::NoRouteToLacs => ConditionCode::NoRouteToLacs,
             Self::NoRouteToCore => ConditionCode::NoRouteToCore,
             Self::NotAnnounced(_) => ConditionCode::NotAnnounced,
@@ -291,13 +310,14 @@ impl ServiceProblem {
                                quorum. Check that TCP and UDP pass between the members on the [cluster] \
                                listen port"
                 .into(),
-            Self::NoQuorum => "this node cannot reach a quorum of the cluster; the other members may still \
-                               have one, so check their status too. On this node, established sessions \
-                               continue but new calls fail. Check that TCP and UDP pass between the members \
-                               on the [cluster] listen port"
-                .into(),
-            Self::NoRouteToLacs => "this node has no route to the LACs, so its tunnels and new calls go to \
-                                  nodes that have one; check its routes (ip route get LAC from ADDRESS) and \
+            Self::NoQuorum(service) => format!(
+                "this node cannot reach a quorum of the cluster: {}. The other members may still have one, so check \
+                 their status, and that TCP and UDP pass between the members on the [cluster] listen port. If a \
+                 majority is lost for good, power it off and run \"holdfast cluster promote\" on the survivor",
+                service.effect()
+            ),
+            Self::NoRouteToLacs => "this node has no route to the LACs, so it cannot reply to them, and gives its \
+                                  tunnels to any member that has one; check its routes (ip route get LAC from ADDRESS) and \
                                   its BGP sessions (birdc show protocols)"
                 .into(),
             Self::NoRouteToCore => {
@@ -353,6 +373,7 @@ pub(crate) async fn log_problems(sources: ReadinessSources) {
     let mut reporter = ProblemLogSchedule::default();
     loop {
         ticks.tick().await;
+        sources.common.members.iter().for_each(|members| members.agreements().poll());
         let problems = sources.facts().hindrances();
         for problem in reporter.handle_poll(problems) {
             tracing::warn!("{}", problem.text());
@@ -393,6 +414,36 @@ mod tests {
     use holdfast_io::anycast::bird_client::{BgpNeighbourState, BgpNeighbours};
 
     use super::*;
+
+    #[test]
+    fn service_is_claimed_only_by_a_node_that_attracts_traffic_and_can_pass_it_on() {
+        use holdfast_cluster::reachability::RouteState::{Lost, There};
+        use holdfast_lns::ride_through::decision::NoRideThroughReason::Expired;
+        let mut seen = Vec::new();
+        for bits in 0..1 << 8 {
+            let is = |bit: u8| bits >> bit & 1 == 1;
+            let inputs = ReadinessInputs {
+                ends: is(0),
+                is_removed: is(1),
+                is_isolated: is(2),
+                lacks_quorum: is(3),
+                frozen: is(4).then(TableFailure::default),
+                reachability: Some(Reachability { lacs: There, core: if is(5) { Lost } else { There } }),
+                silence: is(6).then_some(NotAnnouncedReason::Unheard),
+                ride_through: if is(7) { RideThroughMode::Unable(Expired) } else { RideThroughMode::Normal },
+                ..healthy()
+            };
+            let service = inputs.service();
+            assert_eq!(
+                service.forwards(),
+                inputs.standing() != AnnouncementLevel::Withdrawn && !is(5) && !is(6)
+            );
+            let texts = String::from_iter(inputs.hindrances().iter().map(ServiceProblem::text));
+            assert!(!texts.contains("sessions online") || (service.forwards() && !is(7)), "{texts}");
+            seen.extend((!seen.contains(&service)).then_some(service));
+        }
+        assert_eq!(seen.len(), 5);
+    }
 
     fn healthy() -> ReadinessInputs {
         ReadinessInputs {

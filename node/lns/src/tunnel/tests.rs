@@ -192,7 +192,7 @@ fn an_invalid_request_and_a_refused_sccrp_are_reported() {
             &[(0, &[0, 10][..]), (14, &[0, 5])][..],
             "invalid ICRQ: AVP 0/15 is missing",
         ),
-        (TunnelState::HalfOpen, &STOP_CCN, "tunnel setup failed: result 2: no licence"),
+        (TunnelState::HalfOpen, &STOP_CCN, "tunnel setup failed: general error (result 2): no licence"),
     ] {
         let commands = deliver(&mut restore_tunnel(&row(state)), [1, 1], avps);
         let reported = commands.iter().find_map(|command| match command {

@@ -107,7 +107,7 @@ messages! {
         JoinRequest: JOIN_REQUEST = 0xd6;
         HistoryRecord: HISTORY_RECORD = 0xd7;
         ForgetUser: FORGET_USER = 0xd8;
-        Trace: TRACE_REQUEST = 0xd9, TRACE_EVENT = 0xda, TRACE_PACKETS = 0xdb;
+        Trace: TRACE_REQUEST = 0xd9, TRACE_EVENT = 0xda, TRACE_PACKETS = 0xdb, TRACE_TARGET = 0xdc;
         Diagnostics: QUERY = 0xe0, QUERY_REPLY = 0xe1;
         /// The last one counts while the member can own tunnels.
         TrunkReport: TRUNK_REPORT = 0xe2;

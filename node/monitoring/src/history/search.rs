@@ -8,7 +8,8 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::path::Path;
 
 use holdfast_api::support::{
-    MatchQuality, RecordPrefilter, SearchTermHash, SubscriberKey, SubscriberQuery, is_same_user,
+    MatchQuality, RecordPrefilter, SearchTermHash, SubscriberKey, SubscriberQuery, disconnect_reasons,
+    is_same_user,
 };
 use tokio::sync::OwnedMutexGuard;
 
@@ -25,6 +26,8 @@ pub struct MatchingCalls {
     pub records: Vec<CallRecord>,
     /// The number of matching calls that are not in `records`.
     pub more: u64,
+    /// How many of the newest calls have failed to come online for the same reason.
+    pub failed_in_a_row: u64,
     /// The newest call of each subscriber, for at most [`SUBSCRIBERS_MAX`] of them.
     pub subscribers: BTreeMap<SubscriberKey, CallRecord>,
     /// Whether `subscribers` reached its limit. If so, `more` is a lower bound.
@@ -34,6 +37,11 @@ pub struct MatchingCalls {
 impl MatchingCalls {
     /// Adds a record, which must be older than all records added before.
     fn add(&mut self, record: &CallRecord, limit: usize, subscribers_max: usize) {
+        let reason = |it: &CallRecord| disconnect_reasons::key(it.why(), &it.detail);
+        let is_in_row = self.failed_in_a_row == self.records.len() as u64 + self.more
+            && !record.was_online()
+            && self.records.first().is_none_or(|newest| reason(newest) == reason(record));
+        self.failed_in_a_row += u64::from(is_in_row);
         match self.records.len() < limit {
             true => self.records.push(record.clone()),
             false => self.more += 1,

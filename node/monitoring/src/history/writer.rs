@@ -3,6 +3,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -41,6 +42,10 @@ const TASK: Task = Task::optional("history");
 const BATCH: usize = 1_024;
 /// Logins are collected for this long, because waking the thread costs more than noting one.
 const LOGIN_PAUSE: Duration = Duration::from_millis(10);
+/// The time for the other members to report what they have forwarded for an ended call.
+const COUNTERS_PAUSE: Duration = Duration::from_millis(100);
+/// A search does not wait longer for a writer that has a backlog or a slow disk.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// The history's subdirectory in the data directory.
 const HISTORY_DIR: &str = "history";
 /// How often the wall clock and `[history]` are checked for a change.
@@ -70,6 +75,7 @@ pub struct CallHistory {
     outages: Arc<OutageMonitor>,
     timeline: Arc<Timeline>,
     followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
+    is_behind: Arc<AtomicBool>,
 }
 
 impl CallHistory {
@@ -86,12 +92,13 @@ impl CallHistory {
         let compaction = Arc::new(CompactionScheduler::load(&data_dir, clock::unix()));
         Task::optional("table-erasure")
             .spawn(&(compaction.clone(), common.clone()), |(compaction, common)| compaction.run(common));
-        let followers = Arc::new(OnceLock::new());
+        let (followers, is_behind) = (Arc::new(OnceLock::new()), Arc::<AtomicBool>::default());
         let outages = OutageMonitor::load(common.clone(), timeline.clone());
         let mut writer = HistoryWriter {
             outages: outages.clone(),
             timeline: timeline.clone(),
             listeners: followers.clone(),
+            is_behind: is_behind.clone(),
             common: common.clone(),
             checkpoint,
             quality,
@@ -116,6 +123,7 @@ impl CallHistory {
             outages,
             timeline,
             followers,
+            is_behind,
         })
     }
 
@@ -144,6 +152,18 @@ impl CallHistory {
         self.outages.stop();
     }
 
+    /// Whether some ended calls are waiting for their counters.
+    pub fn is_behind(&self) -> bool {
+        self.is_behind.load(Relaxed)
+    }
+
+    /// Waits until the calls that have just ended can be found.
+    pub async fn flush(&self) {
+        let (reply, flushed) = tokio::sync::oneshot::channel();
+        self.common.table.published().calls_over.note(&self.common.metrics, HistoryEvent::Flush(reply));
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, flushed).await;
+    }
+
     /// Returns a reader as soon as no other search is running. The wait does not block a thread.
     pub async fn reader(&self) -> HistoryReader {
         let (index, metrics) = (self.index.clone().lock_owned().await, &self.common.metrics);
@@ -169,6 +189,7 @@ struct HistoryWriter {
     outages: Arc<OutageMonitor>,
     timeline: Arc<Timeline>,
     listeners: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
+    is_behind: Arc<AtomicBool>,
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,
     quality: Arc<LineQualityHandle>,
@@ -191,6 +212,7 @@ impl HistoryWriter {
             }
             let has_only_logins = batch.iter().all(|event| matches!(event, HistoryEvent::Online(..)));
             let (is_backlogged, mut records) = (batch.len() == BATCH, Vec::new());
+            self.exchange_counters(&batch, is_backlogged);
             for event in batch.drain(..) {
                 match event {
                     HistoryEvent::Stop => return self.write(&records),
@@ -199,6 +221,10 @@ impl HistoryWriter {
                         let forgotten = self.forget(&user);
                         // The requester may no longer be waiting for the result.
                         let _ = reply.map(|reply| reply.send(forgotten));
+                    }
+                    HistoryEvent::Flush(reply) => {
+                        self.write(&std::mem::take(&mut records));
+                        let _ = reply.send(());
                     }
                     HistoryEvent::Look => self.prune(),
                     HistoryEvent::Online(ids, row) => {
@@ -215,9 +241,27 @@ impl HistoryWriter {
                 }
             }
             self.write(&records);
+            self.is_behind.fetch_and(!events.is_empty(), Relaxed);
             if has_only_logins && !is_backlogged {
                 std::thread::sleep(LOGIN_PAUSE);
             }
+        }
+    }
+
+    /// Every member ends a call at about the same time, but their periodic reports of its traffic are seconds old.
+    fn exchange_counters(&self, batch: &[HistoryEvent], is_backlogged: bool) {
+        let ended = Vec::from_iter(batch.iter().filter_map(|event| match event {
+            HistoryEvent::Over(over) if over.row.ppp.is_some() => {
+                Some(((over.tunnel, over.row.id()?), over.row.acct_session_id.as_str()))
+            }
+            _ => None,
+        }));
+        if !ended.is_empty()
+            && self.common.members.as_ref().is_some_and(|it| !it.peers().connected().is_empty())
+        {
+            self.is_behind.store(true, Relaxed);
+            self.checkpoint.report_ended(ended.into_iter());
+            std::thread::sleep(if is_backlogged { Duration::ZERO } else { COUNTERS_PAUSE });
         }
     }
 
@@ -244,9 +288,11 @@ impl HistoryWriter {
                 let record = CallRecord::decode(&*octets).ok()?;
                 self.note_refusal(&record).then_some(record)
             }
-            HistoryEvent::Online(..) | HistoryEvent::Forget(..) | HistoryEvent::Look | HistoryEvent::Stop => {
-                None
-            }
+            HistoryEvent::Online(..)
+            | HistoryEvent::Forget(..)
+            | HistoryEvent::Flush(_)
+            | HistoryEvent::Look
+            | HistoryEvent::Stop => None,
         }
     }
 

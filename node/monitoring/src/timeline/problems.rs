@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_api::EventKind::{ProblemCleared, ProblemDismissed, ProblemRaised};
+use holdfast_api::EventKind::{ProblemCleared, ProblemDismissed, ProblemRaised, ProblemWorsened};
 use holdfast_api::{Condition, ConditionCode, EventKind, TimelineEvent};
 
 use super::entry::{CLOCK_AHEAD_MAX_MS, Entry, EventId, truncated};
@@ -77,8 +77,12 @@ impl ProblemTracker {
                 // The member may be well, and this node the one that is cut off.
                 _ if is_cut_off && problem.is_any(&[ConditionCode::MemberUnresponsive]) => None,
                 _ if is_part_of_restart(now_ms, problem, entries) => None,
-                // A member that is starting has not reported its routes yet.
-                _ if problem.is_any(&[ConditionCode::MemberNoRoute]) && !is_settled(&key) => None,
+                // A member that is starting has not reported its routes yet, and members reload one after the other.
+                _ if problem.is_any(&[ConditionCode::MemberNoRoute, ConditionCode::MemberDisagrees])
+                    && !is_settled(&key) =>
+                {
+                    None
+                }
                 _ => {
                     // The start is known to the second. Its end keeps the problem behind the event that caused it.
                     let start_ms =
@@ -97,10 +101,9 @@ impl ProblemTracker {
             let is_observable = !is_cut_off || open.node != 0;
             if is_ours && is_observable && (seen.contains_key(&key) || is_settled(&key)) {
                 let missing_since_ms = doubts.get(&key).copied().unwrap_or(now_ms);
-                events.push((
-                    id_at(missing_since_ms.max(id.at_ms.saturating_add(1))),
-                    end(ProblemCleared, key),
-                ));
+                let is_worse = problems.iter().any(|it| it.is_worse_form_of(&key));
+                let event = end(if is_worse { ProblemWorsened } else { ProblemCleared }, key);
+                events.push((id_at(missing_since_ms.max(id.at_ms.saturating_add(1))), event));
             }
         }
         events
@@ -136,7 +139,7 @@ pub(super) fn identity(event: &TimelineEvent) -> (u64, &str, &str) {
 }
 
 pub(crate) fn is_end(event: &TimelineEvent) -> bool {
-    event.is(ProblemCleared) || event.is(ProblemDismissed)
+    [ProblemCleared, ProblemWorsened, ProblemDismissed].into_iter().any(|kind| event.is(kind))
 }
 
 fn last_events(
@@ -171,7 +174,11 @@ pub(super) fn raised(problem: &Condition) -> TimelineEvent {
 }
 
 fn end(kind: EventKind, (node, code, subject): Identity) -> TimelineEvent {
-    let how = if kind == ProblemDismissed { "was dismissed" } else { "is over" };
+    let how = match kind {
+        ProblemDismissed => "was dismissed",
+        ProblemWorsened => "has turned into a worse one",
+        _ => "is over",
+    };
     let detail = match subject.as_str() {
         "" => String::new(),
         member if code.starts_with("member_") => format!("the problem {code} of node {member} {how}"),

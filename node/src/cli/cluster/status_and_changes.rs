@@ -40,7 +40,7 @@ pub(crate) fn send_request(node: &NodeArgs, request: Request, json: bool) -> Res
     let mut output = BufferedStdout::new();
     print_header(&status, &mut output)?;
     let mut table = columns();
-    for node in &status.nodes {
+    for node in &status.serving() {
         table.row(row(node), &mut output)?;
     }
     table.finish(&mut output)?;
@@ -71,10 +71,8 @@ fn columns() -> TextTable<12> {
 
 fn print_header(status: &ClusterStatus, output: &mut BufferedStdout) -> Result<(), CliError> {
     let leader = match status.leader {
-        NodeId::NONE => {
-            "NO LEADER: existing sessions stay up, but nothing can be set up, closed or acknowledged"
-                .to_owned()
-        }
+        NodeId::NONE if status.service.is_last_known() => format!("NO LEADER: {}", status.service.effect()),
+        NodeId::NONE => "a leader is being elected".to_owned(),
         leader => format!("leader {leader}, term {}", status.term),
     };
     output.line(format_args!(

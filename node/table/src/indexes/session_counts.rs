@@ -4,6 +4,7 @@ use dashmap::DashMap;
 use holdfast_cluster::records::{SessionRow, SessionState};
 use holdfast_dataplane::routes::BuildTrustedKeyHasher;
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
+use holdfast_lns::rows::terminating;
 use holdfast_protocol::TunnelId;
 
 /// Session counts by tunnel and state. Only the sessions that are listed to operators are included.
@@ -48,6 +49,7 @@ pub fn state(row: &SessionRow) -> &'static str {
     match SessionKind::of(row) {
         SessionKind::Switched(SwitchedCallLeg::Inbound(_)) => "forwarded",
         SessionKind::Terminated | SessionKind::Site(_) | SessionKind::Ethernet if row.is_open() => "open",
+        _ if terminating::terminate_cause(row).is_some() => "disconnecting",
         SessionKind::Terminated
         | SessionKind::Site(_)
         | SessionKind::Ethernet

@@ -262,10 +262,7 @@ fn store_if_changed<T: PartialEq>(known: &ArcSwap<T>, now: T) {
 
 fn log_quorum_change(no_quorum: bool) {
     if no_quorum {
-        tracing::error!(
-            "there is no quorum of the cluster: established sessions continue, but no tunnel or session can \
-             be set up or closed"
-        );
+        tracing::error!("there is no quorum of the cluster: no tunnel or session can be set up or closed");
     } else {
         tracing::info!("the cluster has a quorum again");
     }

@@ -42,7 +42,11 @@ impl WebState {
         let is_token = |(name, value): &(String, String)| {
             name == CSRF_FIELD && bool::from(value.as_bytes().ct_eq(caller.csrf_token.as_bytes()))
         };
-        if !is_query && !fields(body).iter().any(is_token) {
+        // The token of an older tab is that of an earlier login. A forged logout gains nothing, so the browser's word is enough.
+        let needs_token = !is_query
+            && !(parts.uri.path() == "/logout"
+                && ["sec-fetch-site", "origin"].iter().any(|it| parts.headers.contains_key(*it)));
+        if needs_token && !fields(body).iter().any(is_token) {
             return Err(self.csrf_error());
         }
         self.check_same_origin(&parts.headers)

@@ -26,9 +26,15 @@ use crate::{WebState, audit, credentials, now_unix_s};
 /// The cookie that proves an earlier login of a browser. It grants only a separate budget of failed logins.
 pub(crate) const BROWSER_COOKIE: &str = "holdfast_browser";
 
-/// The content of [`BROWSER_COOKIE`].
+/// One of the signed entries of [`BROWSER_COOKIE`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct KnownBrowser {}
+
+impl KnownBrowser {
+    pub(crate) const SEPARATOR: &str = "~";
+    /// For a shared PC. The cookie must stay below 4 KiB.
+    pub(crate) const ACCOUNTS_MAX: usize = 20;
+}
 
 impl SignableClaim for KnownBrowser {
     const PURPOSE: &str = "browser";
@@ -56,7 +62,7 @@ impl WebState {
             name,
             network: client_network(connection.client),
             has_account: account.is_some(),
-            is_known_browser: self.last_account_of_browser(headers).as_deref() == Some(name),
+            is_known_browser: self.accounts_of_browser(headers).any(|(known, _)| known == name),
         };
         let admission = checks.failures.lock().admit(clock::since_boot(), attempt);
         let admission = admission.map_err(|wait| self.too_many_failures(wait))?;
@@ -82,11 +88,16 @@ impl WebState {
         Err(failure)
     }
 
-    /// The name of the account to which the browser has last logged in.
-    pub(crate) fn last_account_of_browser(&self, headers: &HeaderMap) -> Option<String> {
-        let config = self.config();
-        let (account, KnownBrowser {}) = self.keyring.verify(&config, cookie(headers, BROWSER_COOKIE)?)?;
-        Some(account.name.clone())
+    /// The accounts to which the browser has logged in, the latest first, each with its proof.
+    pub(crate) fn accounts_of_browser<'a>(
+        &self,
+        headers: &'a HeaderMap,
+    ) -> impl Iterator<Item = (String, &'a str)> {
+        let (config, proofs) = (self.config(), cookie(headers, BROWSER_COOKIE).unwrap_or_default());
+        proofs.split(KnownBrowser::SEPARATOR).take(KnownBrowser::ACCOUNTS_MAX).filter_map(move |proof| {
+            let (account, KnownBrowser {}) = self.keyring.verify(&config, proof)?;
+            Some((account.name.clone(), proof))
+        })
     }
 
     fn too_many_failures(&self, wait: Duration) -> RequestFailure {

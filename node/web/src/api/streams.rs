@@ -225,6 +225,11 @@ async fn events(web: WebStateExtractor, Realms(realms): Realms, stream: StreamPe
 struct TraceQuery {
     /// A user name or part of it, a calling number, a circuit ID, a remote ID, an address or a LAC.
     who: String,
+    /// Whether a part of a name never matches. By default it does, unless a known subscriber matches as a whole.
+    #[serde(default)]
+    exact: bool,
+    /// Selects one of the user's lines by its circuit ID, remote ID or calling number.
+    line: Option<String>,
     /// How long the trace runs.
     #[param(minimum = 1, maximum = 3600, default = 300)]
     seconds: Option<u64>,
@@ -257,8 +262,13 @@ async fn trace(
         return Err(RequestFailure::bad_request(format!("seconds must be from 1 to {TRACE_MAX_S}")));
     };
     let slot = web.limits.traces.open_stream(&caller.account.name)?;
-    let mut lines =
-        web.backend().trace(&query.who, Duration::from_secs(seconds), query.packets.is_some()).await?;
+    let request = holdfast_daemon::TraceRequest {
+        who: &query.who,
+        is_exact: query.exact,
+        line: query.line.as_deref(),
+        with_packets: query.packets.is_some(),
+    };
+    let mut lines = web.backend().trace(request, Duration::from_secs(seconds)).await?;
     // A quiet session adds no line to the trace, but it is being watched.
     audit.accessed(&web.backend().find_page(&query.who, None, AUDITED_MAX).await?.items[..]);
     Ok(stream.run(slot, |events| async move {

@@ -9,13 +9,17 @@ const TIMEOUT_MS = 15000;
 const TRACE_LINES_MAX = 2000;
 
 const byId = (id) => document.getElementById(id);
+const parse = async (response) => new DOMParser().parseFromString(await response.text(), "text/html");
+const stateOf = (card) => card.querySelector("[data-announce]")?.textContent;
 
-// Returns whether the page was rendered for another time zone.
+// Returns whether the page was rendered for another time zone, and the node would now use the right one.
 function reportTimeZone() {
   const minutes = String(-new Date().getTimezoneOffset());
-  const secure = location.protocol === "https:" ? "; Secure" : "";
-  document.cookie = `holdfast_utc_offset=${minutes}; Path=/; Max-Age=31536000; SameSite=Lax${secure}`;
-  return minutes !== document.documentElement.dataset.utcOffset;
+  const cookie = `holdfast_utc_offset=${minutes}`;
+  const isStored = () => document.cookie.split("; ").includes(cookie);
+  const wasStored = isStored();
+  document.cookie = `${cookie}; Path=/; Max-Age=31536000; SameSite=Lax${location.protocol === "https:" ? "; Secure" : ""}`;
+  return !wasStored && isStored() && minutes !== document.documentElement.dataset.utcOffset;
 }
 
 // A screen reader announces each change of this element.
@@ -35,30 +39,38 @@ function replace(old, fresh) {
   const controls = (element) => [...element.querySelectorAll("a, button, summary")];
   const focused = controls(old).indexOf(document.activeElement);
   const scrolled = [...old.querySelectorAll(".table")].map((table) => table.scrollLeft);
-  const [before, after] = [old, fresh].map((element) => element.querySelector("[data-announce]")?.textContent);
   old.replaceWith(fresh);
   controls(fresh)[focused]?.focus({ preventScroll: true });
   fresh.querySelectorAll(".table").forEach((table, index) => (table.scrollLeft = scrolled[index] ?? 0));
-  if (after !== before) announce(after, false);
+  if (stateOf(fresh) !== stateOf(old)) announce(stateOf(fresh), false);
 }
 
 async function refresh() {
-  const response = await fetch(location.href, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  reportTimeZone();
+  const response = await fetch(location.href, { headers: { "X-Holdfast-Update": "1" }, signal: AbortSignal.timeout(TIMEOUT_MS) });
   // The login has ended, and the login page leads back here.
   if (response.redirected) return location.reload();
-  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  const page = await parse(response);
   if (!response.ok) throw new Error(page.getElementById("failure")?.textContent ?? "The node is not ready.");
   if (byId("connection").classList.contains("bad")) announce("The page is current again.", false);
+  show(page);
+}
+
+function show(page) {
+  if (page.documentElement.dataset.utcOffset !== document.documentElement.dataset.utcOffset) return location.reload();
   for (const old of document.querySelectorAll("[data-live]")) {
     const fresh = page.getElementById(old.id);
     if (!fresh) return location.reload();
-    if (!old.isEqualNode(fresh) && !isInUse(old)) replace(old, fresh);
+    if (old.isEqualNode(fresh)) continue;
+    // A new state matters more than what the reader is doing.
+    if (isInUse(old) && stateOf(fresh) === stateOf(old)) old.classList.add("held");
+    else replace(old, fresh);
   }
 }
 
-function keepCurrent(firstDelayMs) {
+function keepCurrent() {
   const pause = byId("pause");
-  let [isPaused, isRunning, updated, timer] = [false, false, new Date(), setTimeout(round, firstDelayMs)];
+  let [isPaused, isRunning, updated, timer] = [false, false, new Date(), setTimeout(round, REFRESH_MS)];
   async function round() {
     clearTimeout(timer);
     if (isRunning || isPaused || document.hidden) return;
@@ -78,6 +90,7 @@ function keepCurrent(firstDelayMs) {
   pause.hidden = false;
   pause.addEventListener("click", () => {
     isPaused = !isPaused;
+    announce(isPaused ? `Updates are paused. This page shows the state of ${updated.toLocaleTimeString()}.` : "", isPaused);
     pause.textContent = isPaused ? "Resume updates" : "Pause updates";
     round();
   });
@@ -114,9 +127,33 @@ function offerTrace(button) {
   });
 }
 
-const isOtherZone = reportTimeZone();
-if (document.querySelector("[data-live]")) keepCurrent(isOtherZone ? 0 : REFRESH_MS);
+// Sends the form without leaving the page, which would end a running trace.
+async function disconnect(form) {
+  const button = form.querySelector("button");
+  button.disabled = true;
+  try {
+    const body = new URLSearchParams(new FormData(form));
+    const response = await fetch(form.action, { method: "POST", body, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    if (new URL(response.url).pathname === "/login") return location.reload();
+    const page = await parse(response);
+    if (!response.ok) throw new Error(page.getElementById("failure")?.textContent);
+    form.closest("details").open = false;
+    show(page);
+  } catch (error) {
+    form.querySelector("p").textContent = error.name === "Error" ? error.message : "The node does not answer.";
+    button.disabled = false;
+  }
+}
+
+if (reportTimeZone() && byId("pause")) location.reload();
+if (document.querySelector("[data-live]") && !byId("failure")) keepCurrent();
 if (byId("trace")) offerTrace(byId("trace"));
+
+document.addEventListener("submit", (event) => {
+  if (event.target.getAttribute("action") !== "/disconnect") return;
+  event.preventDefault();
+  disconnect(event.target);
+});
 
 document.addEventListener("keydown", (event) => {
   const open = document.querySelector("details.confirm[open]");

@@ -27,7 +27,7 @@ pub(crate) fn needs_secure(scheme: Scheme, headers: &HeaderMap) -> bool {
         || (headers.contains_key("sec-fetch-site") && !is_from(b"http:"))
 }
 
-/// Returns the [`BROWSER_COOKIE`] for a browser that is logged in and lacks it.
+/// Returns the [`BROWSER_COOKIE`] for a browser that is logged in, unless the cookie begins with that account.
 pub(crate) fn for_new_browser(
     web: &WebState,
     headers: &HeaderMap,
@@ -37,8 +37,12 @@ pub(crate) fn for_new_browser(
         return None;
     };
     let is_secure = login.is_secure?;
-    (web.last_account_of_browser(headers).as_ref() != Some(&caller.account.name)).then(|| {
+    let mut known = web.accounts_of_browser(headers).peekable();
+    known.peek().is_none_or(|(latest, _)| *latest != caller.account.name).then(|| {
         let signed = web.keyring.sign(&caller.account, now_unix_s() + BROWSER_COOKIE_S, &KnownBrowser {});
-        set(BROWSER_COOKIE, &signed, BROWSER_COOKIE_S, is_secure)
+        let others = known.filter(|(name, _)| *name != caller.account.name).map(|(_, proof)| proof);
+        let proofs =
+            Vec::from_iter([signed.as_str()].into_iter().chain(others).take(KnownBrowser::ACCOUNTS_MAX));
+        set(BROWSER_COOKIE, &proofs.join(KnownBrowser::SEPARATOR), BROWSER_COOKIE_S, is_secure)
     })
 }

@@ -3,54 +3,35 @@
 use std::cmp::Reverse;
 
 use holdfast_api::frontend::human;
-use holdfast_api::{LacInfo, QualityQueryTarget, WorstLine};
+use holdfast_api::{LacInfo, QualityQueryTarget, Service, WorstLine};
 use holdfast_monitoring::history::outages::GoneLac;
 use holdfast_telemetry::names;
 use maud::{Markup, html};
-use serde::Deserialize;
 
 use super::layout::{Page, PageLayout};
+use super::parameters::{Paging, Parameters};
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
-use super::widgets::{GraphCard, GraphPeriod, card, link, loss, table, text, value_or_dash};
+use super::widgets::{GraphCard, GraphPeriod, card, link, loss, table, text, trace_card, value_or_dash};
 use super::{WebStateExtractor, first_non_empty, line_url, problems, url};
-use crate::error::{Query, Result};
+use crate::error::Result;
 
 const LACS_PER_PAGE: usize = 100;
 
-#[derive(Deserialize)]
-pub(crate) struct LacListQuery {
-    /// The number of LACs on the preceding pages.
-    #[serde(default)]
-    skip: usize,
-}
-
-#[derive(Deserialize)]
-pub(crate) struct LacQuery {
-    name: String,
-    last: Option<String>,
-}
-
 pub(super) async fn list(
     web: WebStateExtractor,
-    frame: PageLayout,
-    Query(LacListQuery { skip }): Query<LacListQuery>,
+    mut frame: PageLayout,
+    parameters: Parameters,
 ) -> Result<Page> {
     let mut lacs = web.backend().lacs().await?;
     sort(&mut lacs);
     let gone = web.backend().gone_lacs();
-    let first = skip.min(lacs.len());
-    let end = lacs.len().min(first + LACS_PER_PAGE);
+    let paging = Paging { skip: frame.or_default(parameters.skip()), size: LACS_PER_PAGE, total: lacs.len() };
     let content = html! {
         h1 { "LACs" }
         (card("lacs", &format!("{} connected", human::number(lacs.len() as u64)), html! {
-            (table_of(&lacs[first..end]))
-            p.legend {
-                span { "The figures cover the last five minutes. LACs with lossy lines come first." }
-                span.downloads {
-                    @if first > 0 { a href={ "/lacs?skip=" (first.saturating_sub(LACS_PER_PAGE)) } { "Previous" } }
-                    @if end < lacs.len() { a href={ "/lacs?skip=" (end) } { "Next" } }
-                }
-            }
+            @if lacs.is_empty() || !paging.rows().is_empty() { (table_of(&lacs[paging.rows()])) }
+            p.legend { "The figures cover the last five minutes. LACs with lossy lines come first." }
+            (paging.links("/lacs", &[]))
         }))
         (card("gone", "Disconnected in the last 30 days", gone_table(&gone, &frame)))
     };
@@ -59,11 +40,13 @@ pub(super) async fn list(
 
 pub(super) async fn page(
     web: WebStateExtractor,
-    frame: PageLayout,
-    Query(LacQuery { name, last }): Query<LacQuery>,
+    mut frame: PageLayout,
+    parameters: Parameters,
 ) -> Result<Page> {
-    let period = GraphPeriod::parse(last)?;
-    let name = web.backend().qualify_gone_lac(name);
+    let period = frame.or_default(GraphPeriod::parse(parameters.text("last")));
+    let name = web
+        .backend()
+        .qualify_gone_lac(parameters.required("name", "the name or address of a LAC")?.to_owned());
     let mut problems = web.backend().current_problems().await?;
     problems.retain(|it| {
         let is_part = |(host, address): (&str, &str)| host.eq_ignore_ascii_case(&name) || address == name;
@@ -88,10 +71,11 @@ pub(super) async fn page(
         None => (name.as_str(), "LAC".to_owned()),
     };
     let content = html! {
-        h1 { (text(title)) " " small { (text(&remark)) } }
-        @if problems.is_empty() { section #problems data-live hidden {} } @else { (problems::list(&problems, &frame)) }
+        div.heading { h1 { (text(title)) " " small { (text(&remark)) } } a href=(url("/lines", &[("lac", &name)])) { "List its lines" } }
+        @if problems.is_empty() { section #problems data-live hidden {} } @else { (problems::list(&problems, Service::Normal, &frame)) }
         (graph.draw(frame.clock))
         (card("worst", "Worst lines", worst_lines(&worst)))
+        @if !is_profile { (trace_card(&frame, &[("who", name.rsplit('@').next().unwrap_or_default())], "LAC")) }
     };
     Ok(frame.within("/lacs").page(title, content))
 }

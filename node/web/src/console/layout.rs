@@ -3,8 +3,8 @@
 use std::sync::{Arc, LazyLock};
 
 use axum::extract::FromRequestParts;
-use axum::http::HeaderMap;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Html;
 use holdfast_api::frontend::why_summary::LocalTimeFormatter;
 use holdfast_api::{ApiError, ErrorCode, ShowsSubscribers};
@@ -13,8 +13,8 @@ use holdfast_telemetry::names::printable;
 use maud::{DOCTYPE, Markup, html};
 use time::UtcOffset;
 
-use super::ASSETS;
 use super::widgets::sentence;
+use super::{ASSETS, advice};
 use crate::access_control::{self, AuthenticatedAccount, CSRF_FIELD, Credential};
 use crate::audit::AuditRecord;
 use crate::{WebState, credentials, now_unix_s};
@@ -25,7 +25,7 @@ const ZONE_COOKIE: &str = "holdfast_utc_offset";
 static ASSET_DIGEST: LazyLock<String> =
     LazyLock::new(|| credentials::sha256(&ASSETS.map(|(_, _, content)| content).concat())[..12].to_owned());
 
-pub(super) type Page = Html<String>;
+pub(super) type Page = (StatusCode, Html<String>);
 
 /// The context for rendering a page: the operator's account and time zone, and the navigation state.
 #[derive(Debug)]
@@ -38,6 +38,8 @@ pub(crate) struct PageLayout {
     section: &'static str,
     /// The text in the search field.
     searched: String,
+    /// What is wrong with the page's parameters.
+    errors: Vec<String>,
 }
 
 impl FromRequestParts<Arc<WebState>> for PageLayout {
@@ -57,13 +59,43 @@ impl PageLayout {
         let offset = minutes.and_then(|minutes| UtcOffset::from_whole_seconds(i32::from(minutes) * 60).ok());
         let node = &web.config().node;
         Self {
-            clock: LocalTimeFormatter { now_unix_s: now_unix_s(), offset: offset.unwrap_or(UtcOffset::UTC) },
             caller,
-            audit: None,
             node: format!("node {} ({})", node.id, node.name),
+            ..Self::anonymous(offset.unwrap_or(UtcOffset::UTC))
+        }
+    }
+
+    fn anonymous(offset: UtcOffset) -> Self {
+        Self {
+            clock: LocalTimeFormatter { now_unix_s: now_unix_s(), offset },
+            caller: None,
+            audit: None,
+            node: String::new(),
             section: "",
             searched: String::new(),
+            errors: Vec::new(),
         }
+    }
+
+    /// The page of a node that cannot show anything yet.
+    pub(crate) fn starting(reason: &str) -> Page {
+        let content = html! {
+            section.card.verdict.bad {
+                h1 { "This node is starting, and serves nobody yet" }
+                p #failure { (sentence(reason)) }
+                p.legend { "This page keeps trying." }
+            }
+        };
+        Self::anonymous(UtcOffset::UTC).page("Starting", content)
+    }
+
+    /// Returns the value of a parameter. If it is wrong, the page says so, and uses the default.
+    pub(crate) fn or_default<T: Default>(&mut self, value: crate::error::Result<T>) -> T {
+        value.map_err(|failure| self.errors.push(failure.error.message)).unwrap_or_default()
+    }
+
+    pub(crate) fn has_errors(&self) -> bool {
+        !self.errors.is_empty()
     }
 
     pub(crate) fn within(self, section: &'static str) -> Self {
@@ -111,12 +143,18 @@ impl PageLayout {
                     a.skip href="#main" { "Skip to the content" }
                     (self.header(&icon))
                     div #connection role="status" {}
-                    main #main { (content) }
+                    main #main {
+                        @if !self.errors.is_empty() { div #failure .notice.bad role="alert" { @for error in &self.errors { p { (sentence(error)) } } } }
+                        (content)
+                    }
                     @if self.caller.is_some() { (self.footer()) }
                 }
             }
         };
-        Html(page.into_string())
+        (
+            if self.errors.is_empty() { StatusCode::OK } else { StatusCode::BAD_REQUEST },
+            Html(page.into_string()),
+        )
     }
 
     pub(crate) fn failure(&self, error: &ApiError) -> Page {
@@ -128,7 +166,7 @@ impl PageLayout {
             _ => "The request failed",
         };
         let content = html! {
-            section.card { h1 { (title) } p #failure { (sentence(&error.message)) } p { a href="/" { "Go to the overview" } } }
+            section.card { h1 { (title) } p #failure { (advice::linked(&sentence(&error.message), "")) } p { a href="/" { "Go to the overview" } } }
         };
         self.page(title, content)
     }

@@ -4,12 +4,12 @@
 use axum::response::Redirect;
 use holdfast_api::frontend::timeline::outage_noun;
 use holdfast_api::frontend::why_summary::{
-    Explanation, LocalTimeFormatter, has_several_customers, is_online, session_of_verdict,
+    Explanation, LocalTimeFormatter, has_several_customers, is_disconnecting, is_online, session_of_verdict,
 };
 use holdfast_api::frontend::{customer_lines, human, session_details};
 use holdfast_api::{
-    CustomerLine, ErrorCode, LineRole, Measurement, PastCall, QualityQueryTarget, SeriesReport, SessionInfo,
-    TunnelOrSessionId, WhyReport,
+    CustomerLine, ErrorCode, LineRole, Measurement, PastCall, QualityQueryTarget, SeriesReport, Service,
+    SessionInfo, TunnelOrSessionId, WhyReport,
 };
 use holdfast_config::Role;
 use holdfast_telemetry::names::printable;
@@ -17,33 +17,28 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::layout::{Page, PageLayout};
+use super::parameters::Parameters;
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
 use super::widgets::{
-    GraphCard, GraphPeriod, StatusColour, card, link, sentence, table, text, value_or_dash,
+    GraphCard, GraphPeriod, StatusColour, card, link, sentence, table, text, trace_card, value_or_dash,
 };
-use super::{Audit, WebStateExtractor, first_non_empty, lacs, line_url, login, search, timeline, url};
+use super::{
+    Audit, WebStateExtractor, advice, first_non_empty, lacs, line_url, login, search, timeline, url,
+};
 use crate::WebState;
-use crate::error::{Form, Query, RequestFailure, Result};
+use crate::error::{Form, RequestFailure, Result};
 use crate::graph::SessionEventMarker;
 
 /// The period of the graph if the fault began before the default period.
 const BASELINE_PERIOD: &str = "30d";
 
 #[derive(Deserialize)]
-pub(crate) struct SubscriberLineQuery {
-    /// An exact user name, calling number, line ID or address.
-    who: String,
-    /// Selects one of the user's lines.
-    #[serde(default)]
-    line: String,
-    last: Option<String>,
-}
-
-#[derive(Deserialize)]
 pub(crate) struct DisconnectForm {
     session: TunnelOrSessionId,
     /// Guards against a stale page, because another subscriber may have the session's IDs by now.
     acct_session_id: String,
+    #[serde(default)]
+    user: String,
     /// The page to return to.
     #[serde(default)]
     next: String,
@@ -51,53 +46,75 @@ pub(crate) struct DisconnectForm {
 
 pub(super) async fn page(
     web: WebStateExtractor,
-    frame: PageLayout,
-    Query(SubscriberLineQuery { who, line, last }): Query<SubscriberLineQuery>,
+    mut frame: PageLayout,
+    parameters: Parameters,
 ) -> Result<Page> {
-    let is_period_chosen = last.is_some();
-    let (mut period, clock, is_pinned) = (GraphPeriod::parse(last)?, frame.clock, !line.is_empty());
-    let report = web.backend().why_exactly(&who, is_pinned.then_some(&line)).await?;
+    let who = parameters.required("who", "a user name, calling number, line ID or address")?;
+    let [line, last] = ["line", "last"].map(|name| parameters.text(name));
+    let (mut period, clock) = (frame.or_default(GraphPeriod::parse(last)), frame.clock);
+    let (report, line) = find(&web, &mut frame, who, line).await?;
+    let (is_period_chosen, is_pinned) = (last == period.text, !line.is_empty());
     frame.audit(&report);
     if has_several_customers(&report) && report.pseudowire.is_none() {
         let content =
-            html! { h1 { (text(&who)) } section.card { (search::subscribers(&report, &who, clock)) } };
-        return Ok(frame.page(&who, content));
+            html! { h1 { (text(who)) } section.card { (search::subscribers(&report, who, 0, clock)) } };
+        return Ok(frame.page(who, content));
     }
-    let explained = Explanation::new(&who, report, clock);
+    let explained = Explanation::new(who, report, clock);
     let report = &explained.report;
     let session = session_of_verdict(report, clock);
     let shown_since = report.now_unix_s.saturating_sub(period.seconds);
     if !is_period_chosen && session.and_then(fault_start).is_some_and(|start| start < shown_since) {
-        period = GraphPeriod::parse(Some(BASELINE_PERIOD.to_owned()))?;
+        period = GraphPeriod::parse(BASELINE_PERIOD)?;
     }
     let (user, id) = measured_line(report, session);
     let (series, is_of_one_id) =
         series(&web, (user, id), session, is_pinned || report.sessions_total > 1, &period).await?;
-    let own_url = url("/line", &[("who", &who), ("line", &line)]);
+    let own_url =
+        url("/line", &[("who", who), ("line", line), ("last", if is_period_chosen { last } else { "" })]);
     let graph = GraphCard {
         report: &series,
         period: &period,
         marks: &marks(report, clock),
         events: &web.graph_events(period.seconds, &lac_of(report, session)).await?,
-        page: ("/line", &[("who", &who), ("line", &line)]),
+        page: ("/line", &[("who", who), ("line", line)]),
         in_api: &[("user", user), ("line", if is_of_one_id { id } else { "" })],
     };
     // Prefer the user name as the title, because the search text may be only a number or an address.
-    let title = first_non_empty(&[report.site.as_ref().map_or("", |site| &site.name), user, &who]);
+    let title = first_non_empty(&[report.site.as_ref().map_or("", |site| &site.name), user, who]);
     let content = html! {
         div.heading #title data-live {
             h1 { (text(title)) @if !id.is_empty() && id != title { " " small { (text(id)) } } }
-            @if is_pinned { a href=(url("/line", &[("who", &who)])) { "All lines of this user" } }
-            @if report.subscribers.is_empty() { a href=(url("/search", &[("q", &who)])) { "Search for similar names" } }
+            @if is_pinned { a href=(url("/line", &[("who", who)])) { "All lines of this user" } }
+            @if report.subscribers.is_empty() { a href=(url("/search", &[("q", who)])) { "Search for similar names" } }
         }
         (summary_card(&explained))
         div #lines data-live { (lines_card(&customer_lines::of_report(report))) }
         (graph.draw(clock))
         div #sessions data-live { @for session in &report.sessions { (session_card(session, report, &frame, &own_url)) } }
-        @if frame.has_role(Role::Support) { (trace(if is_pinned { &line } else { &who })) }
+        (trace_card(&frame, &[("who", who), ("line", line)], "subscriber"))
         (card("calls", "Past calls", past_calls(report, clock)))
     };
     Ok(frame.page(title, content))
+}
+
+/// Returns the report, and the line that it is limited to. If the subscriber has no such line, the page says so, and
+/// shows all lines.
+async fn find<'a>(
+    web: &WebState,
+    frame: &mut PageLayout,
+    who: &str,
+    line: &'a str,
+) -> Result<(WhyReport, &'a str)> {
+    let report = web.backend().why_exactly(who, Some(line).filter(|line| !line.is_empty())).await?;
+    if line.is_empty() || !report.subscribers.is_empty() {
+        return Ok((report, line));
+    }
+    let all = web.backend().why_exactly(who, None).await?;
+    let unknown =
+        RequestFailure::bad_request(format!("no call of this subscriber came from the line \"{line}\""));
+    frame.or_default(all.subscribers.is_empty().ok_or(unknown));
+    Ok((all, ""))
 }
 
 pub(super) async fn disconnect(
@@ -107,13 +124,20 @@ pub(super) async fn disconnect(
 ) -> Result<Redirect> {
     let session = web.backend().session(form.session).await.ok();
     audit.accessed(session.as_slice());
-    if session.is_none_or(|it| it.acct_session_id != form.acct_session_id) {
-        return Err(RequestFailure::new(
+    let outcome = match session.filter(|it| it.acct_session_id == form.acct_session_id) {
+        Some(_) => web.disconnect(&audit, form.session).await.map(drop),
+        None => Err(RequestFailure::new(
             ErrorCode::NotFound,
             "that session has already ended, so nothing was disconnected",
-        ));
+        )),
+    };
+    if let Err(failure) = outcome {
+        // The first click of a double click has done the work.
+        let past = web.backend().why_exactly(&form.user, None).await.map(|it| it.past).unwrap_or_default();
+        past.iter()
+            .any(|it| it.acct_session_id == form.acct_session_id && it.why == "operator")
+            .ok_or(failure)?;
     }
-    web.disconnect(&audit, form.session).await?;
     Ok(Redirect::to(login::safe_redirect_target(&form.next)))
 }
 
@@ -171,8 +195,12 @@ fn summary_card(Explanation { story, report }: &Explanation) -> Markup {
     let is_up = report.sessions.iter().any(is_online)
         || report.site.as_ref().is_some_and(|site| site.state == "called");
     let (tone, state) = match () {
+        () if report.service == Service::Nobody => (StatusColour::Bad, "Unknown"),
         () if is_up && story.has_fault => (StatusColour::Doubtful, "Online, with a fault"),
         () if is_up => (StatusColour::Good, "Online"),
+        () if report.sessions.first().is_some_and(is_disconnecting) => {
+            (StatusColour::Doubtful, "Disconnecting")
+        }
         () if !report.sessions.is_empty() => (StatusColour::Doubtful, "Connecting"),
         () if report.past.is_empty() && !story.has_fault => (StatusColour::Plain, "No calls"),
         () => (StatusColour::Bad, "Offline"),
@@ -181,11 +209,11 @@ fn summary_card(Explanation { story, report }: &Explanation) -> Markup {
         section.card.verdict.(tone.class()) #verdict data-live aria-labelledby="verdict-heading" {
             p data-announce { (tone.badge(state)) }
             h2 #verdict-heading { (printable(&story.headline)) }
-            @if !story.notes.is_empty() { ul { @for note in &story.notes { li { (printable(note.trim())) } } } }
+            @if !story.notes.is_empty() { ul { @for note in &story.notes { li { (advice::linked(&printable(note.trim()), "")) } } } }
             @if let Some(link) = report.outages.first() {
                 p { a href=(timeline::url_of(&link.event)) { "Show the " (outage_noun(&link.event)) " in the timeline" } }
             }
-            p.remedy { strong { "Where to look: " } (printable(&story.fault)) ". " (printable(&story.remedy)) }
+            p.remedy { strong { "Where to look: " } (printable(&story.fault)) ". " (advice::linked(&printable(&story.remedy), "")) }
         }
     }
 }
@@ -285,23 +313,10 @@ fn disconnect_form(session: &SessionInfo, ids: &str, frame: &PageLayout, page: &
                 input type="hidden" name="next" value=(page);
                 input type="hidden" name="session" value=(ids);
                 input type="hidden" name="acct_session_id" value=(session.acct_session_id);
-                input type="hidden" name="user" value=(printable(&session.user));
+                input type="hidden" name="user" value=(first_non_empty(&[&session.user, &session.circuit_id, &session.remote_id, &session.calling_number]));
                 (frame.csrf_field())
                 button.danger { "Disconnect" }
             }
-        }
-    }
-}
-
-fn trace(query: &str) -> Markup {
-    html! {
-        section.card aria-labelledby="trace-heading" {
-            div.heading {
-                h2 #trace-heading { "Trace" }
-                button #trace type="button" data-url=(url("/api/v1/trace", &[("who", query)])) { "Start trace" }
-            }
-            p.legend #trace-state role="status" { "Shows this subscriber's L2TP and PPP negotiation on all nodes, for up to five minutes." }
-            div #trace-lines role="log" aria-label="Trace" aria-live="off" tabindex="0" hidden {}
         }
     }
 }
@@ -321,6 +336,12 @@ fn past_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Markup {
     };
     let row = |calls: &[PastCall]| {
         let call = &calls[0];
+        // The list may end within these calls. The report counts the latest failures in full.
+        let is_cut = report.past_more > 0
+            && calls.len() < report.past.len()
+            && calls.as_ptr_range().end == report.past.as_ptr_range().end;
+        let times =
+            if calls.len() == report.past.len() { report.failed_in_a_row } else { calls.len() as u64 };
         let outage =
             report.outages.iter().find(|it| report.past.get(it.call) == Some(call)).map(|it| &it.event);
         let bytes = |bytes| value_or_dash(call.online_seconds.map(|_| bytes), human::octets);
@@ -330,7 +351,7 @@ fn past_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Markup {
             html! {
                 @if call.unverified.is_some() { "Unverified name. " }
                 (sentence(&call.cause))
-                @if calls.len() > 1 { " " span.quiet { (calls.len()) " times in a row." } }
+                @if times > 1 { " " span.quiet { @if is_cut { "At least " } (times) " times in a row." } }
                 @if let Some(event) = outage { " " a href=(timeline::url_of(event)) { "Show the " (outage_noun(event)) } }
             },
             text(call.address.as_ref().or(call.link_prefix.as_ref()).map_or("", String::as_str)),

@@ -8,10 +8,11 @@ use maud::html;
 use serde::Deserialize;
 
 use super::layout::{Page, PageLayout};
+use super::parameters::Parameters;
 use super::widgets::sentence;
 use super::{WebStateExtractor, cookies};
 use crate::access_control::{AuthenticatedAccount, Credential, LOGIN_COOKIE, LoginCookie};
-use crate::error::{Form, Query};
+use crate::error::Form;
 use crate::now_unix_s;
 use crate::server::Connection;
 
@@ -24,8 +25,8 @@ pub(crate) struct LoginForm {
     next: String,
 }
 
-pub(super) async fn page(frame: PageLayout, Query(LoginForm { next, .. }): Query<LoginForm>) -> Page {
-    form(&frame, "", &next, None)
+pub(super) async fn page(frame: PageLayout, parameters: Parameters) -> Page {
+    form(&frame, "", parameters.text("next"), None)
 }
 
 pub(super) async fn log_in(

@@ -2,8 +2,8 @@
 
 use holdfast_api::frontend::{aggregates, finalization, human};
 use holdfast_api::{
-    ClusterOperation, ClusterStatus, ConditionCode, LacInfo, NodeStatus, StateCount, StatusReport,
-    TimelineQuery,
+    ClusterOperation, ClusterStatus, ConditionCode, LacInfo, NodeStatus, Service, StateCount, StatusReport,
+    TimelineQuery, TimelineSample,
 };
 use maud::{Markup, html};
 
@@ -17,6 +17,8 @@ use crate::graph;
 const LACS_SHOWN: usize = 8;
 /// The period of the graph.
 const GRAPH_S: u64 = 25 * 3_600;
+/// The current traffic comes from a sample of this period. Samples keep the traffic of members that have failed.
+const TRAFFIC_S: u64 = 100;
 
 pub(super) async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
     let backend = web.backend();
@@ -33,17 +35,34 @@ pub(super) async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Pa
         ..TimelineQuery::default()
     };
     let history = backend.timeline(query.clone()).await?;
+    let now_s = frame.clock.now_unix_s;
+    let recent = backend
+        .timeline(TimelineQuery {
+            since_unix_s: now_s.saturating_sub(TRAFFIC_S),
+            limit: Some(1),
+            ..query.clone()
+        })
+        .await?;
+    // A sample that has just begun has too little data.
+    let traffic = recent
+        .samples
+        .iter()
+        .rfind(|it| it.from_unix_s + recent.sample_seconds / 10 <= now_s)
+        .or(recent.samples.last());
     lacs::sort(&mut lacs);
     let content = html! {
         h1.unseen { "Overview" }
-        (problems::list(&problems, &frame))
+        (problems::list(&problems, status.service, &frame))
         @if let Some(pending) = &status.finalization {
             (card("upgrade", if pending.is_new_cluster { "Setup" } else { "Upgrade" }, html! {
                 @for line in finalization::lines(pending, frame.clock) { p { (sentence(&line)) } }
             }))
         }
         section.card #totals data-live aria-label="Totals" {
-            (totals(&status, cluster.as_ref(), &lacs))
+            @if status.service.is_last_known() {
+                p.notice.doubtful { "Without a quorum, the numbers of sessions, tunnels and addresses on this page are the last known ones." }
+            }
+            (totals(&status, cluster.as_ref(), &lacs, traffic))
             (graph::sessions(&history, &query, frame.clock))
             p.legend { (event_legend()) span.downloads { a href="/timeline" { "Show the timeline" } } }
         }
@@ -58,12 +77,30 @@ pub(super) async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Pa
     Ok(frame.within("/").page("Overview", content))
 }
 
-fn totals(status: &StatusReport, cluster: Option<&ClusterStatus>, lacs: &[LacInfo]) -> Markup {
+fn totals(
+    status: &StatusReport,
+    cluster: Option<&ClusterStatus>,
+    lacs: &[LacInfo],
+    traffic: Option<&TimelineSample>,
+) -> Markup {
     let count = |counts: &[StateCount], states: &[&str]| -> u64 {
         counts.iter().filter(|it| states.contains(&it.state.as_str())).map(|it| it.count).sum()
     };
     let online = count(&status.sessions, &["open", "forwarded"]);
-    let rate = |of: fn(&LacInfo) -> Option<u64>| human::throughput(lacs.iter().filter_map(of).sum());
+    let of_lacs = |of: fn(&LacInfo) -> Option<u64>| lacs.iter().filter_map(of).sum();
+    let [down, up] = match traffic {
+        _ if status.service == Service::Nobody => [0; 2],
+        Some(sample) => [sample.down_bits_per_second, sample.up_bits_per_second],
+        // The timeline is switched off.
+        None => [of_lacs(|lac| lac.down_bits_per_second), of_lacs(|lac| lac.up_bits_per_second)],
+    }
+    .map(human::throughput);
+    let connecting = count(&status.sessions, &["wait_connect", "negotiating"]);
+    let (sessions, remark) = match status.service {
+        Service::Nobody => ("Sessions, last known", "none is served here".to_owned()),
+        service if service.is_last_known() => ("Sessions, last known", "no new calls".to_owned()),
+        _ => ("Sessions online", format!("{} connecting", human::number(connecting))),
+    };
     let (nodes, quorum) = match cluster {
         None => ("1".to_owned(), format!("standalone, up {}", human::duration(status.uptime_seconds))),
         Some(cluster) => {
@@ -77,27 +114,15 @@ fn totals(status: &StatusReport, cluster: Option<&ClusterStatus>, lacs: &[LacInf
         }
     };
     stat_tiles([
-        (
-            "Sessions online",
-            human::number(online),
-            format!("{} connecting", human::number(total(&status.sessions) - online)),
-        ),
+        (sessions, human::number(online), remark),
         (
             "Tunnels",
             human::number(count(&status.tunnels, &["established"])),
             format!("from {}", human::count(lacs.len() as u64, "LAC")),
         ),
-        (
-            "Download",
-            rate(|lac| lac.down_bits_per_second),
-            format!("upload {}", rate(|lac| lac.up_bits_per_second)),
-        ),
+        ("Download", down, format!("upload {up}")),
         ("Nodes up", nodes, quorum),
     ])
-}
-
-fn total(counts: &[StateCount]) -> u64 {
-    counts.iter().map(|it| it.count).sum()
 }
 
 fn nodes(cluster: &ClusterStatus) -> Markup {
@@ -119,7 +144,7 @@ fn nodes(cluster: &ClusterStatus) -> Markup {
             _ => StatusColour::Bad.badge("down"),
         };
         let role = match node.membership.as_str() {
-            _ if node.leader => "leader",
+            _ if node.leader && node.state != "silent" => "leader",
             "voter" if node.witness => "witness",
             "voter" => "follower",
             "none" => "not a member",
@@ -138,7 +163,7 @@ fn nodes(cluster: &ClusterStatus) -> Markup {
             sessions,
         ]
     };
-    table(columns, cluster.nodes.iter().map(row))
+    table(columns, cluster.serving().iter().map(row))
 }
 
 fn aggregates(status: &StatusReport) -> Markup {

@@ -3,14 +3,14 @@
 use axum::response::Redirect;
 use holdfast_api::frontend::human;
 use holdfast_api::frontend::problem_groups::{self, ReportedProblem};
-use holdfast_api::{Condition, ConditionCode as Code};
+use holdfast_api::{Condition, ConditionCode as Code, Service};
 use holdfast_config::Role;
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::layout::PageLayout;
 use super::widgets::{StatusColour, sentence};
-use super::{Audit, WebStateExtractor, url};
+use super::{Audit, WebStateExtractor, advice, url};
 use crate::error::{Form, Result};
 
 /// The problems whose subject is a LAC or a `[[lac]]`.
@@ -43,7 +43,7 @@ pub(crate) async fn dismiss(
     Ok(Redirect::to("/"))
 }
 
-pub(crate) fn list(problems: &[Condition], frame: &PageLayout) -> Markup {
+pub(crate) fn list(problems: &[Condition], service: Service, frame: &PageLayout) -> Markup {
     let mut groups = problem_groups::by_cause(problems);
     // The largest outage comes first, so that it is never collapsed.
     groups.sort_by_key(|group| std::cmp::Reverse(group.iter().map(|it| it.condition.subscribers).max()));
@@ -51,11 +51,14 @@ pub(crate) fn list(problems: &[Condition], frame: &PageLayout) -> Markup {
     let list = |groups: &[Vec<ReportedProblem<'_>>]| {
         html! { ul.problems { @for group in groups { (problem(&group[0], &group[1..], frame)) } } }
     };
-    let tone = if groups.is_empty() { StatusColour::Good } else { StatusColour::Bad };
+    let (headline, count) =
+        (problem_groups::headline(service, problems), human::count(groups.len() as u64, "problem"));
+    let tone = if groups.is_empty() && headline.is_none() { StatusColour::Good } else { StatusColour::Bad };
     html! {
         section.card.verdict.(tone.class()) #problems data-live aria-labelledby="problems-heading" {
             h2 #problems-heading data-announce {
-                @if groups.is_empty() { "Nothing is wrong" } @else { (human::count(groups.len() as u64, "problem")) }
+                @if let Some(headline) = &headline { (sentence(headline)) @if !groups.is_empty() { " " small { (count) } } }
+                @else if groups.is_empty() { "Nothing is wrong" } @else { (count) }
             }
             @if !first.is_empty() { (list(first)) }
             @if !rest.is_empty() { details { summary { (rest.len()) " more" } (list(rest)) } }
@@ -77,8 +80,8 @@ fn problem(cause: &ReportedProblem<'_>, consequences: &[ReportedProblem<'_>], fr
             span.since { "since " (clock.at(since)) small { (human::duration(clock.now_unix_s.saturating_sub(since))) } }
             span {
                 @if !nodes.is_empty() { strong { @if nodes.len() > 1 { "Nodes " } @else { "Node " } (nodes.join(", ")) ": " } }
-                (sentence(text)) " "
-                @if let Some(page) = page { a href=(page) { "Show details" } " " }
+                (advice::linked(&sentence(text), page.as_deref().unwrap_or_default())) " "
+                @if let Some(page) = &page { a href=(page) { "Show details" } " " }
                 code { (code) }
             }
             @if cause.condition.is_dismissible() && frame.has_role(Role::Operate) { (dismiss_form(cause.condition, frame)) }

@@ -5,37 +5,30 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_api::frontend::human;
 use holdfast_api::frontend::why_summary::{Explanation, LocalTimeFormatter};
 use holdfast_api::{Subscriber, TunnelOrSessionId, WhyReport};
+use holdfast_daemon::queries::web_queries::SEARCH_PAGE;
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
-use serde::Deserialize;
 
 use super::layout::PageLayout;
+use super::parameters::{Paging, Parameters};
 use super::widgets::Column::{MoreText, Text};
-use super::widgets::{StatusColour, link, sentence, table, text};
-use super::{WebStateExtractor, first_non_empty, lacs, line_url, url, user_url};
-use crate::error::{Query, Result};
-
-const LACS_SHOWN: usize = 20;
-
-#[derive(Deserialize)]
-pub(crate) struct SearchQuery {
-    #[serde(default)]
-    q: String,
-}
+use super::widgets::{link, sentence, state_badge, table, text};
+use super::{WebStateExtractor, advice, first_non_empty, lacs, line_url, url, user_url};
+use crate::error::Result;
 
 pub(super) async fn page(
     web: WebStateExtractor,
-    frame: PageLayout,
-    Query(SearchQuery { q }): Query<SearchQuery>,
+    mut frame: PageLayout,
+    parameters: Parameters,
 ) -> Result<Response> {
     // Trim surrounding spaces, which usually come from pasting. The search still finds a name that really has
     // them.
-    let searched = q.trim();
+    let (searched, skip) = (parameters.text("q").trim(), frame.or_default(parameters.skip()));
     let go = |url: String| Ok(Redirect::to(&url).into_response());
     if searched.is_empty() {
         return go("/".to_owned());
     }
-    let (report, mut lacs) = tokio::try_join!(web.backend().search(searched), web.backend().lacs())?;
+    let (report, mut lacs) = tokio::try_join!(web.backend().search(searched, skip), web.backend().lacs())?;
     lacs.extend(lacs::gone(&web));
     frame.audit(&report);
     lacs.retain(|lac| lacs::matches(lac, searched));
@@ -43,7 +36,9 @@ pub(super) async fn page(
         _ if report.site.is_some() || report.pseudowire.is_some() => {
             return go(url("/line", &[("who", searched)]));
         }
-        ([only], []) if !name(only).is_empty() && !report.subscribers_more => {
+        ([only], [])
+            if !name(only).is_empty() && report.subscribers_total == 1 && !report.subscribers_more =>
+        {
             return go(url_of(only, searched));
         }
         _ => {}
@@ -56,19 +51,24 @@ pub(super) async fn page(
         return go(line_url([&it.user, &it.site], [&it.circuit_id, &it.remote_id, &it.calling_number]));
     }
     lacs::sort(&mut lacs);
+    let paging = Paging { skip, size: SEARCH_PAGE, total: lacs.len() };
     let content = html! {
         h1 { "Results for “" (text(searched)) "”" }
-        @if !lacs.is_empty() {
-            section.card { h2 { (human::count(lacs.len() as u64, "LAC")) } (lacs::table_of(&lacs[..lacs.len().min(LACS_SHOWN)])) }
+        @if !paging.rows().is_empty() {
+            section.card {
+                h2 { (human::count(lacs.len() as u64, "LAC")) }
+                (lacs::table_of(&lacs[paging.rows()]))
+                (paging.links("/search", &[("q", searched)]))
+            }
         }
-        @if report.subscribers.iter().any(|it| !name(it).is_empty()) {
-            section.card { (subscribers(&report, searched, frame.clock)) }
+        @if report.subscribers_total > 1 || report.subscribers.iter().any(|it| !name(it).is_empty()) {
+            section.card { (subscribers(&report, searched, skip, frame.clock)) }
         } @else {
             @let story = Explanation::new(searched, report, frame.clock).story;
             section.card {
                 h2 { (printable(&story.headline)) }
-                @for note in &story.notes { p { (printable(note)) } }
-                p { (printable(&story.remedy)) }
+                @for note in &story.notes { p { (advice::linked(&printable(note), "")) } }
+                p { (advice::linked(&printable(&story.remedy), "")) }
             }
         }
     };
@@ -76,19 +76,18 @@ pub(super) async fn page(
 }
 
 /// Renders the table of matching subscribers, with a heading.
-pub(super) fn subscribers(report: &WhyReport, searched: &str, clock: LocalTimeFormatter) -> Markup {
+pub(super) fn subscribers(
+    report: &WhyReport,
+    searched: &str,
+    skip: usize,
+    clock: LocalTimeFormatter,
+) -> Markup {
     let row = |it: &Subscriber| {
-        let state = if it.state == "online" && it.unverified.is_some() { "unverified" } else { &it.state };
-        let tone = match state {
-            "online" => StatusColour::Good,
-            "connecting" | "unverified" => StatusColour::Doubtful,
-            _ => StatusColour::Bad,
-        };
         let last = it.over_unix_s.map(|over| format!("{}: {}", clock.at(over), sentence(&it.cause)));
         let line = first_non_empty(&[&it.circuit_id, &it.remote_id]);
         [
             link(&url_of(it, searched), name(it)),
-            tone.badge(state),
+            state_badge(&it.state, it.unverified.is_some()),
             text(&it.calling_number),
             text(line),
             text(&last.unwrap_or_default()),
@@ -106,9 +105,8 @@ pub(super) fn subscribers(report: &WhyReport, searched: &str, clock: LocalTimeFo
     html! {
         h2 { @if report.subscribers_more { "At least " } (human::count(report.subscribers_total, "subscriber")) }
         (table(columns, named.into_iter().map(row)))
-        @if report.subscribers_total > report.subscribers.len() as u64 {
-            p.legend { "Only " (report.subscribers.len()) " are shown. Type more of the name or number." }
-        }
+        (Paging { skip, size: SEARCH_PAGE, total: report.subscribers_total as usize }.links("/search", &[("q", searched)]))
+        @if report.subscribers_more { p.legend { "The search has stopped early. Type more of the name or number." } }
     }
 }
 

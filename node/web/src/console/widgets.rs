@@ -3,9 +3,11 @@
 use holdfast_api::frontend::human;
 use holdfast_api::frontend::why_summary::LocalTimeFormatter;
 use holdfast_api::{Measurement, SeriesReport, TimelineEvent};
+use holdfast_config::Role;
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
 
+use super::layout::PageLayout;
 use super::url;
 use crate::error::{RequestFailure, Result};
 use crate::graph::{self, SessionEventMarker};
@@ -29,7 +31,7 @@ pub(crate) enum StatusColour {
 pub(crate) enum Column {
     Text(&'static str),
     Number(&'static str),
-    /// `MoreText` and `MoreNumber` columns are hidden on a narrow screen.
+    /// `MoreText` and `MoreNumber` columns move below their row on a narrow screen.
     MoreText(&'static str),
     MoreNumber(&'static str),
 }
@@ -68,11 +70,18 @@ impl Column {
 }
 
 impl GraphPeriod {
-    pub(super) fn parse(last: Option<String>) -> Result<Self> {
-        let text = last.unwrap_or_else(|| PERIOD_DEFAULT.to_owned());
-        let seconds =
-            human::parse_period(&text).map_err(|text| RequestFailure::bad_request(format!("last {text}")))?;
+    /// An empty text gives the default.
+    pub(super) fn parse(last: &str) -> Result<Self> {
+        let text = if last.is_empty() { PERIOD_DEFAULT } else { last }.to_owned();
+        let seconds = human::parse_period(&text)
+            .map_err(|why| RequestFailure::bad_request(format!("the value \"{last}\" of last {why}")))?;
         Ok(Self { text, seconds })
+    }
+}
+
+impl Default for GraphPeriod {
+    fn default() -> Self {
+        Self::parse("").expect("the default is a period")
     }
 }
 
@@ -86,7 +95,8 @@ pub(super) fn table<const N: usize>(
     columns: [Column; N],
     rows: impl IntoIterator<Item = [Markup; N]>,
 ) -> Markup {
-    let columns = columns.map(Column::parts);
+    let (columns, dash) = (columns.map(Column::parts), text(""));
+    let is_more = |class: Option<&str>| class.is_some_and(|class| class.ends_with("more"));
     html! {
         div.table {
             table {
@@ -94,10 +104,12 @@ pub(super) fn table<const N: usize>(
                 tbody {
                     @for row in rows {
                         tr {
-                            @for (index, (cell, (_, class))) in row.into_iter().zip(columns).enumerate() {
+                            @for (index, (cell, (_, class))) in row.iter().zip(columns).enumerate() {
                                 @if index == 0 { th scope="row" class=[class] { (cell) } } @else { td class=[class] { (cell) } }
                             }
                         }
+                        @let more = row.iter().zip(columns).filter(|(cell, (_, class))| is_more(*class) && cell.0 != dash.0);
+                        tr.rest { td colspan=(N) { @for (cell, (name, _)) in more { span { small { (name) } " " (cell) } " " } } }
                     }
                 }
             }
@@ -113,6 +125,35 @@ pub(crate) fn stat_tiles<const N: usize>(stats: [(&str, String, String); N]) -> 
 /// Renders untrusted text safely, or a dash if it is empty.
 pub(super) fn text(text: &str) -> Markup {
     html! { @if text.is_empty() { span.quiet { "–" } } @else { bdi { (printable(text)) } } }
+}
+
+/// Shows the state of a session or of a subscriber.
+pub(super) fn state_badge(state: &str, is_unverified: bool) -> Markup {
+    match state {
+        "online" | "open" if is_unverified => StatusColour::Doubtful.badge("unverified"),
+        "online" | "open" | "forwarded" => StatusColour::Good.badge("online"),
+        "offline" => StatusColour::Bad.badge(state),
+        "disconnecting" => StatusColour::Doubtful.badge(state),
+        _ => StatusColour::Doubtful.badge("connecting"),
+    }
+}
+
+/// Renders the card of a trace. `parameters` select its calls.
+pub(super) fn trace_card(frame: &PageLayout, parameters: &[(&str, &str)], whose: &str) -> Markup {
+    let stream = url("/api/v1/trace", &[parameters, &[("exact", "true")]].concat());
+    html! {
+        section.card aria-labelledby="trace-heading" {
+            div.heading {
+                h2 #trace-heading { "Trace" }
+                @if frame.has_role(Role::Support) { button #trace type="button" data-url=(stream) { "Start trace" } }
+            }
+            p.legend #trace-state role="status" {
+                @if frame.has_role(Role::Support) { "Shows this " (whose) "'s L2TP and PPP negotiation on all nodes, for up to five minutes." }
+                @else { "A trace needs the role support." }
+            }
+            div #trace-lines role="log" aria-label="Trace" aria-live="off" tabindex="0" hidden {}
+        }
+    }
 }
 
 pub(super) fn link(url: &str, name: &str) -> Markup {

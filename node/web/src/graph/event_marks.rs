@@ -23,7 +23,12 @@ pub(crate) enum Severity {
 
 impl Severity {
     pub(crate) fn of(event: &TimelineEvent) -> Self {
-        let faults = [EventKind::ProblemRaised, EventKind::Failover, EventKind::MassDisconnect];
+        let faults = [
+            EventKind::ProblemRaised,
+            EventKind::ProblemWorsened,
+            EventKind::Failover,
+            EventKind::MassDisconnect,
+        ];
         match event.code.as_str() {
             "restarted_after_crash" | "failed" | "refused" | "line_silent" => Self::Fault,
             "line_recovered" => Self::Recovery,

@@ -1,8 +1,10 @@
-//! The summary for a call that is still negotiating.
+//! The summary for a call that is still negotiating, or is ending.
 
+use crate::support::disconnect_reasons::FaultLocation;
 use crate::{SessionInfo, WhyReport};
 
 use super::findings::DiagnosisFinding;
+use super::online_and_flapping::flapping;
 use super::{LocalTimeFormatter, REDIAL_S, Story, findings, phase, session_name};
 use crate::frontend::human;
 
@@ -42,5 +44,18 @@ pub(super) fn summarize_connecting(
         headline,
         findings,
         if is_stuck { if_stuck } else { "not known yet; repeat the command in a few seconds" },
+    )
+}
+
+pub(super) fn summarize_disconnecting(session: &SessionInfo, report: &WhyReport) -> Story {
+    let problem = session.diagnosis.as_ref().and_then(|diagnosis| diagnosis.problem.as_ref());
+    let cause = problem.map_or_else(String::new, |problem| format!(": {}", problem.cause));
+    let fault = problem.filter(|problem| problem.side_text != FaultLocation::Nowhere.text());
+    let fault =
+        fault.map(|problem| DiagnosisFinding::fault(String::new(), &problem.side_text, &problem.remedy));
+    Story::new(
+        format!("{} is disconnecting{cause}.", session_name(session)),
+        flapping(report).into_iter().chain(fault).collect(),
+        "not known yet; the CPE should redial within a few minutes",
     )
 }

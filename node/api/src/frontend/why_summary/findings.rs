@@ -127,6 +127,11 @@ pub(crate) fn check_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec
     let mut findings: Vec<_> = diagnosis.unserved.iter().map(unserved).collect();
     findings
         .extend(protected.into_iter().filter_map(|(ipsec, (peer, _))| without_ipsec(peer, ipsec.as_ref()?)));
+    findings.extend(diagnosis.unexpected_source.iter().map(|source| {
+        let text = format!("{} now sends from {source}, so Holdfast drops its datagrams.", first.0);
+        let remedy = "Remove any NAT between the peer and the LNS, or keep its mapping alive. The peer must open a new tunnel.";
+        DiagnosisFinding::fault(text, "a NAT or firewall on the path", remedy)
+    }));
     let peers = [(diagnosis.unacknowledged, first), (diagnosis.unacknowledged_by_next_lns, next)];
     let overdue = peers.into_iter().filter(|(count, _)| *count > 0);
     let finding = |(count, (peer, fault)): (u32, (String, &str))| {

@@ -4,6 +4,7 @@ use crate::{PastCall, WhyReport};
 
 use super::drops::CARRIER;
 use super::findings::DiagnosisFinding;
+use super::online_and_flapping::flapping;
 use super::{LocalTimeFormatter, REDIAL_S, Story, name, phase};
 use crate::frontend::timeline;
 
@@ -64,9 +65,10 @@ pub(super) fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: Lo
         findings.push(DiagnosisFinding::fault(String::new(), &outage.fault, &outage.remedy));
         format!("{query} is offline: {}", outage.text)
     } else if newest.online_seconds.is_none() {
-        let is_same = |call: &&PastCall| call.why == newest.why && call.online_seconds.is_none();
-        let again = match report.past.iter().take_while(is_same).count() {
+        let again = match report.failed_in_a_row {
             0 | 1 => String::new(),
+            // The same refusal is recorded only once a minute.
+            times if newest.acct_session_id.is_empty() => format!(", at least {times} times in a row"),
             times => format!(", for the {} time in a row", ordinal(times)),
         };
         format!("{query} failed to connect at {when}{again}: {cause}.")
@@ -79,6 +81,7 @@ pub(super) fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: Lo
         );
         format!("No call from {query} since {when}, when the last session ended: {cause}.")
     } else {
+        findings.extend(flapping(report).filter(|_| !is_quota));
         format!("{query} has been offline since {when}: {cause}.")
     };
     // The side "nowhere" means that the disconnect was intended, although the subscriber has not reconnected
@@ -119,7 +122,7 @@ fn call_name(call: &PastCall) -> String {
     }
 }
 
-pub(super) fn ordinal(number: usize) -> String {
+pub(super) fn ordinal(number: u64) -> String {
     let ending = match (number % 10, number % 100) {
         (_, 11..=13) => "th",
         (1, _) => "st",

@@ -1,11 +1,12 @@
 //! The summary for a subscriber who is online, including repeated disconnects.
 
-use crate::{LineQuality, LineVerdict, PastCall, SessionInfo, WhyReport};
+use crate::{LineQuality, LineSymptom, LineVerdict, PastCall, Service, SessionInfo, WhyReport};
 
 use super::drops::CARRIER;
 use super::findings::DiagnosisFinding;
 use super::{
-    LocalTimeFormatter, Story, findings, ids, is_online, node_problems, phase, quality, session_name,
+    LocalTimeFormatter, Story, findings, ids, is_disconnecting, is_online, node_problems, phase, quality,
+    session_name,
 };
 
 /// This many disconnects within a day are a fault.
@@ -22,6 +23,12 @@ pub(super) fn summarize_online(
         [&session.address, &session.link_prefix, &session.delegated_prefix].into_iter().flatten().next();
     let address = address.map_or_else(String::new, |address| format!(" with {address}"));
     let headline = match report.sessions_total {
+        _ if report.service == Service::Nobody => {
+            format!(
+                "{} was last known to be online{address}, but this node serves nobody.",
+                session_name(session)
+            )
+        }
         0 | 1 => format!("{} has been online since {}{address}.", session_name(session), clock.since(since)),
         count => format!("{} is online and has {count} sessions.", session_name(session)),
     };
@@ -31,7 +38,10 @@ pub(super) fn summarize_online(
     );
     let (silent_lines, other_lines) = crate::frontend::customer_lines::findings_and_notes(report);
     findings.extend(silent_lines);
-    findings.extend(repeated_disconnects(report));
+    match flapping(report) {
+        Some(own) => findings.insert(rank_of_flapping(&findings, report), own),
+        None => findings.extend(repeated_disconnects(report).map(|(_, finding)| finding)),
+    }
     let failed = report.past.first().filter(|call| call.online_seconds.is_none() && call.over_unix_s > since);
     findings.extend(failed.map(|call| {
         DiagnosisFinding::caveat(format!(
@@ -73,6 +83,9 @@ fn session_findings(
 ) -> Vec<DiagnosisFinding> {
     let mut findings = match is_online(session) {
         true => findings::check_session(session),
+        false if is_disconnecting(session) => {
+            vec![DiagnosisFinding::caveat("The call is disconnecting.".to_owned())]
+        }
         false => vec![DiagnosisFinding::caveat(format!(
             "The call is still negotiating; phase: {}.",
             phase(session).0
@@ -118,18 +131,54 @@ fn line_quality(session: &SessionInfo) -> Option<&LineQuality> {
     session.diagnosis.as_ref()?.quality.as_deref()
 }
 
-/// Reports a line that has disconnected repeatedly within the last day.
-fn repeated_disconnects(report: &WhyReport) -> Option<DiagnosisFinding> {
+/// A line that keeps dropping matters more than the loss or latency that it shares with others, but less than an outage.
+fn rank_of_flapping(findings: &[DiagnosisFinding], report: &WhyReport) -> usize {
+    let is_cut_off = |session: &SessionInfo| {
+        line_quality(session).is_some_and(|line| {
+            line.troubles()
+                .iter()
+                .any(|(symptom, it)| *symptom == LineSymptom::Silence && it.until_unix_s.is_none())
+        }) || session
+            .diagnosis
+            .as_ref()
+            .is_some_and(|known| !findings::check_tunnels(session, known).is_empty())
+    };
+    let shared = findings.iter().position(|it| quality::is_beyond_the_line(&it.fault));
+    shared.filter(|_| !report.sessions.iter().any(is_cut_off)).unwrap_or(findings.len())
+}
+
+/// Reports repeated disconnects that are the line's or the CPE's own fault, and not part of outages.
+pub(super) fn flapping(report: &WhyReport) -> Option<DiagnosisFinding> {
+    let (worst, finding) = repeated_disconnects(report)?;
+    let remedy = match worst.side.as_str() {
+        "line" => {
+            "The line keeps dropping. Check the cabling and the CPE's power supply, and then report an intermittent line fault."
+        }
+        "router" => "The CPE keeps ending its session. Check its idle timeout, its log and its firmware.",
+        _ => return None,
+    };
+    let is_own = |(at, call): &(usize, &PastCall)| {
+        call.why == worst.why && report.outages.iter().all(|it| it.call != *at)
+    };
+    let own = report.past.iter().enumerate().filter(is_own).count();
+    (own >= DISCONNECTS_MIN - 1).then(|| DiagnosisFinding::fault(finding.text, quality::LINE, remedy))
+}
+
+/// Reports a line that has disconnected repeatedly within the last day, with a call of the most frequent cause.
+fn repeated_disconnects(report: &WhyReport) -> Option<(&PastCall, DiagnosisFinding)> {
     let is_recent =
         |call: &&PastCall| call.online_seconds.is_some() && call.over_unix_s + DAY_S >= report.now_unix_s;
     let lost: Vec<&PastCall> =
         report.past.iter().filter(is_recent).filter(|call| call.side != "nowhere").collect();
     let worst = lost.iter().max_by_key(|one| lost.iter().filter(|other| other.why == one.why).count())?;
-    let at_least = if report.past_more > 0 { "at least " } else { "" };
+    let is_cut = report.past_more > 0
+        && report.past.last().is_some_and(|it| it.over_unix_s + DAY_S >= report.now_unix_s);
+    let at_least = if is_cut { "at least " } else { "" };
     let text = format!(
         "The session was disconnected {at_least}{} times in the last 24 hours. Most frequent cause: {}.",
         lost.len(),
         worst.cause
     );
-    (lost.len() >= DISCONNECTS_MIN).then(|| DiagnosisFinding::fault(text, &worst.side_text, &worst.remedy))
+    (lost.len() >= DISCONNECTS_MIN)
+        .then(|| (*worst, DiagnosisFinding::fault(text, &worst.side_text, &worst.remedy)))
 }

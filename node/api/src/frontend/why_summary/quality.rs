@@ -7,7 +7,7 @@ use super::drops::CARRIER;
 use super::findings::DiagnosisFinding;
 use crate::frontend::human;
 
-const LINE: &str = "the line, or the subscriber's router";
+pub(super) const LINE: &str = "the line, or the subscriber's router";
 const TRAFFIC: &str = "the subscriber's own traffic";
 const SHARED_PATH: &str = "the provider's network (the path that all LACs share)";
 const BEYOND_THE_LINE: &str = "the path between the LNS and the LAC";
@@ -34,6 +34,11 @@ pub fn findings(line: &LineQuality, clock: LocalTimeFormatter) -> Vec<DiagnosisF
         }
     };
     line.troubles().into_iter().map(finding).collect()
+}
+
+/// Whether this location of a fault is one that other lines share.
+pub(super) fn is_beyond_the_line(fault: &str) -> bool {
+    [CARRIER, SHARED_PATH, BEYOND_THE_LINE, UNDECIDED].contains(&fault)
 }
 
 /// States the line's baseline, or that there are too few measurements.

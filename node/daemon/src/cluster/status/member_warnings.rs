@@ -192,9 +192,13 @@ fn unresponsive_warnings(
         0 => "the cluster cannot tolerate another failure".to_owned(),
         _ => format!("the cluster can tolerate the failure of {spare} more of its members"),
     };
-    let effect = match is_isolated {
-        true => "as seen from this node, which is not part of a quorum".to_owned(),
-        false => format!("so other nodes own its tunnels; until it returns, {more}"),
+    // The loss of the quorum is noticed later than the silence that causes it.
+    let effect = |node: &NodeStatus| match node.groups {
+        _ if is_isolated || 2 * alive <= voters().count() => {
+            "as seen from this node, which is not part of a quorum".to_owned()
+        }
+        0 => format!("so other nodes own its tunnels; until it returns, {more}"),
+        _ => format!("and no other node has taken over its tunnels yet; until it returns, {more}"),
     };
     let silent = nodes.iter().filter(|node| node.membership != "none" && node.state == "silent");
     silent
@@ -209,7 +213,7 @@ fn unresponsive_warnings(
                 ),
             };
             Code::MemberUnresponsive
-                .about(id, format!("node {id} is unresponsive{cause}, {effect}. {remedy}"))
+                .about(id, format!("node {id} is unresponsive{cause}, {}. {remedy}", effect(node)))
         })
         .collect()
 }
@@ -248,6 +252,12 @@ mod tests {
         assert!(!without_quorum[0].text.contains("other nodes own"));
         let stopped = unresponsive_warnings(&nodes, false, |node| node == NodeId::new(2));
         assert!(stopped[0].text.contains("orderly stop") && !texts[0].text.contains("orderly stop"));
+        let owning = [nodes[0].clone(), NodeStatus { groups: 85, ..nodes[1].clone() }, nodes[2].clone()];
+        assert!(
+            unresponsive_warnings(&owning, false, |_| false)[0].text.contains("no other node has taken over")
+        );
+        let alone = [node(1, ALIVE), node(2, "silent"), node(3, "silent")];
+        assert!(unresponsive_warnings(&alone, false, |_| false)[0].text.contains("not part of a quorum"));
         nodes.extend((4..=5).map(|id| node(id, ALIVE)));
         assert!(unresponsive_warnings(&nodes, false, |_| false)[0].text.contains("1 more of its members"));
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use holdfast_api::{ApiError, ErrorCode, MemberReload, ReloadReport, ReloadResult};
 use holdfast_config::{Config, ReloadDiff};
 use holdfast_io::anycast::bird_config;
-use holdfast_io::{tasks, xdp};
+use holdfast_io::tasks;
 use holdfast_members::peers::credentials;
 use holdfast_radius_client::names::{Lookups, SHORT_TIMEOUT};
 use holdfast_radius_client::tls;
@@ -57,7 +57,7 @@ impl Plan {
         let (shared, running) = (&backend.shared, backend.shared.config.load_full());
         let ReloadDiff { mut config, applied, mut needs_restart } = ReloadDiff::between(&running, file);
         let capacity = shared.dataplane.fast().map(|fast| fast.capacity());
-        if let Some(capacity) = capacity.filter(|capacity| *capacity < xdp::capacity(&config)) {
+        if let Some(capacity) = capacity.filter(|capacity| capacity.sessions() < config.max_sessions()) {
             needs_restart.push(format!(
                 "l2tp.max_sessions: the limit applies now, but the fast path holds {} sessions until a restart",
                 capacity.sessions()

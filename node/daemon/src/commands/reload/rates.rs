@@ -26,7 +26,6 @@ pub async fn apply_rates(backend: &crate::NodeBackend) -> Result<AppliedRates, A
     let shared = &backend.shared;
     let (node, until) = (shared.clone(), Instant::now() + REQUEST_TIME);
     let (due, skipped) = holdfast_io::tasks::blocking(move || scan(&node)).await;
-    let mut changed = 0;
     for batch in due.chunks(BATCH_SESSIONS).take_while(|_| Instant::now() < until) {
         let (mut waiting, timeout) = (batch.to_vec(), Instant::now() + BATCH_TIMEOUT);
         batch
@@ -37,9 +36,12 @@ pub async fn apply_rates(backend: &crate::NodeBackend) -> Result<AppliedRates, A
             sleep(POLL_INTERVAL).await;
             waiting.retain(|ids| command(shared, *ids).is_some());
         }
-        changed += (batch.len() - waiting.len()) as u64;
     }
-    Ok(AppliedRates { changed, remaining: due.len() as u64 - changed, skipped })
+    // A change may have arrived after the time of its batch.
+    let (node, all) = (shared.clone(), due.len() as u64);
+    let is_due = move |ids: &SessionIds| matches!(update(&node, *ids), Some(RateUpdate::Due(_)));
+    let remaining = holdfast_io::tasks::blocking(move || due.into_iter().filter(is_due).count() as u64).await;
+    Ok(AppliedRates { changed: all - remaining, remaining, skipped })
 }
 
 /// Returns the sessions that are due, and the number of those that must be skipped.

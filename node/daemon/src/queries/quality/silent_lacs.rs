@@ -13,6 +13,7 @@ use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_telemetry::names;
 
 use super::{connected, sessions_by_tunnel, streaks};
+use crate::queries::moved_peers;
 
 /// As in the verdict on one line.
 const SILENCE: Duration = Duration::from_secs(15);
@@ -54,11 +55,17 @@ pub(crate) async fn find(shared: &Arc<NodeHandles>) -> Vec<Condition> {
         (silent >= SILENT_LINES_MIN && known.all(|it| it.is_lost)).then_some(())?;
         let ((host, address), lac) = &unheard[at];
         let (host, count) = (names::text(host), size(&lac.tunnels));
-        let text = format!(
-            "LAC {} ({address}) is silent: its {count} lines have stopped answering; check the path to the LAC in both \
-             directions, and contact the carrier",
-            names::printable(&host)
-        );
+        let what = match lac.tunnels.iter().find_map(|id| moved_peers::new_source(shared, *id)) {
+            Some(source) => format!(
+                "now sends from {source}, so the datagrams of its {count} lines are dropped; remove any NAT on the \
+                 path, and let the LAC open a new tunnel"
+            ),
+            None => format!(
+                "is silent: its {count} lines have stopped answering; check the path to the LAC in both directions, \
+                 and contact the carrier"
+            ),
+        };
+        let text = format!("LAC {} ({address}) {what}", names::printable(&host));
         Some(Condition {
             subscribers: Some(count),
             ..ConditionCode::LacSilent.about(format!("{host}@{address}"), text)

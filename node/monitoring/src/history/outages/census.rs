@@ -21,6 +21,7 @@ const STALLED_SETUP_MS: u64 = 5_000;
 pub(super) fn take(shared: &NodeHandles) -> (Census, BTreeMap<TunnelId, CallRecord>) {
     let (config, table) = (shared.config.load(), shared.table.published());
     let mut census = Census {
+        is_mass_redial: shared.table.published().mass_redial.current().is_some(),
         is_current: table.caught_up()
             && !table.stopped()
             && shared.members.as_ref().is_none_or(|it| it.has_lease()),

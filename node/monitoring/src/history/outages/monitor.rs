@@ -180,7 +180,10 @@ impl OutageMonitor {
         let mut disconnect = None;
         self.note(record, |call, serial| {
             disconnect = call.disconnect();
-            call.ended(serial)
+            let mut inputs = call.ended(serial);
+            // A LAC or a CPE that tires of waiting is not at fault.
+            inputs.retain(|it| !matches!(it, Input::Failed(failure) if failure.key.kind == Kind::CallsFailing && self.is_mass_redial()));
+            inputs
         });
         if disconnect
             .is_some_and(|it| !self.state.lock().mass_disconnects.note(now_s() * 1_000, record.over_ms, it))
@@ -264,6 +267,10 @@ impl OutageMonitor {
                 throttled!(warn, file = %self.path.display(), %error, "cannot store the current problems, so a restart would lose them; check the disk");
             }
         }
+    }
+
+    fn is_mass_redial(&self) -> bool {
+        self.common.table.published().mass_redial.current().is_some()
     }
 
     fn note(&self, record: &CallRecord, classify: impl FnOnce(Call<'_>, u64) -> Vec<Input>) {

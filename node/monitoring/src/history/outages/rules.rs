@@ -60,6 +60,8 @@ pub(crate) struct Tally {
 pub(crate) struct Census {
     /// Whether the table is current. A stale table proves no recovery.
     pub is_current: bool,
+    /// Whether calls wait for their turn.
+    pub is_mass_redial: bool,
     /// The table's replicated clock.
     pub table_ms: u64,
     /// The LACs with an established tunnel, by [`lac_name`].

@@ -20,6 +20,9 @@ pub(super) fn problems(detector: &OutageDetector, census: &Census) -> Vec<Condit
         };
         let subscribers = counted.map(|outage| outage.subscribers);
         let (cause, remedy) = cause_and_remedy(outage);
+        let is_back = matches!(key.kind, Kind::LacOutage | Kind::CallsFailing)
+            && census.lacs.contains_key(&key.subject);
+        let remedy = if is_back && census.is_mass_redial { Condition::WAITS_FOR_REDIAL } else { remedy };
         let text = format!("{}: {cause}. {remedy}", effect(outage, subscribers, census));
         Condition {
             since_unix_s: outage.since_s,

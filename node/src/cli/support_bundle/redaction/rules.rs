@@ -24,7 +24,7 @@ const LABELS: &str = "status.counters.labels";
 /// The fields of each object. A path starts with the name of the file.
 #[rustfmt::skip]
 const FIELDS: &[(&str, Rule, &str)] = &[
-    ("status", Public, "version node data_dir listen not_ready"),
+    ("status", Public, "version node data_dir listen not_ready service"),
     ("status.table", Public, "role"),
     ("status.table.failure", Public, "cause command"),
     ("status.finalization", Public, "reason waiting_features"),
@@ -48,7 +48,7 @@ const FIELDS: &[(&str, Rule, &str)] = &[
     (LABELS, Profile, "lac"),
     (LABELS, Personal, "name pseudowire site"),
     (LABELS, FirstWord, "attribute"),
-    ("cluster", Public, "cluster_id"),
+    ("cluster", Public, "cluster_id service"),
     ("cluster.finalization", Public, "reason waiting_features"),
     ("cluster.revoked", Public, "certificate"),
     ("cluster.nodes", Public, "address state membership program certificate last_error disagreements health"),

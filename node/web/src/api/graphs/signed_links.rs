@@ -85,6 +85,8 @@ pub(super) async fn follow_link(
     web.limit_link_rate(account, (&choice.user, &choice.line, &choice.lac))?;
     // Do not log the path, because the link is a secret.
     let entry = audit::AuditRecord {
+        page_lines: None,
+        is_update: false,
         operator: account.name.clone(),
         client: connection.client,
         scheme: connection.scheme,
