@@ -19,7 +19,7 @@ use super::session_memory::dial_up_to;
 use super::{BenchParams, LACS, hang_up_all, open_tunnels};
 use crate::restart::Error;
 
-const PAGES: [(&str, &str); 13] = [
+const PAGES: [(&str, &str); 14] = [
     ("overview", "/"),
     ("search, one match", "/search?q=user7@isp.example"),
     ("search, a number", "/search?q=%2B49+30+5000007"),
@@ -33,6 +33,7 @@ const PAGES: [(&str, &str); 13] = [
     ("all LACs", "/lacs"),
     ("one LAC", "/lac?name=lac0"),
     ("profile with all lines", "/lac?name=any"),
+    ("list of all lines", "/lines?lac=any"),
 ];
 const ROUNDS: usize = 21;
 /// Long enough for every line's first interval of loss and latency measurements to reach the disk.

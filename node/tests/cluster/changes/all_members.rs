@@ -3,7 +3,7 @@
 use nix::sys::signal::Signal;
 
 use super::{dial, expect, service, session};
-use crate::fixture::{POOL, TestCluster};
+use crate::fixture::{POOL, TestCluster, text};
 use crate::mock_radius::MockRadius;
 use crate::test_lac::connect_lac;
 
@@ -42,10 +42,35 @@ fn all_members_apply_a_change_or_none_does() {
     assert_eq!((reloads(), rates()), ([1; 3], [[10, 0], [10, 3]]));
     expect(&cluster, "reload --apply-rates", true, "1 online session got new rates");
     assert_eq!(rates(), [[20, 5], [10, 3]]);
+    assert!(!cluster.logs().contains("disagree"), "{}", cluster.logs());
 
     third.stop(Signal::SIGTERM);
     (1..=2).for_each(|node| edit(node, "'5M'", "'6M'"));
     expect(&cluster, "reload --all", false, "node 3 is absent");
     expect(&cluster, "reload --all --force --apply-rates", true, "node 2: applied\nnode 3: absent");
     assert_eq!(rates(), [[20, 6], [10, 3]]);
+}
+
+#[test]
+fn apply_rates_counts_the_sessions_of_all_members_and_a_drain_is_quiet() {
+    let cluster = TestCluster::new();
+    let radius = MockRadius::start(&cluster.address(0));
+    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &service(&radius)));
+    let _nodes = cluster.start_three();
+    let mut callers =
+        Vec::from_iter((1..=7).map(|tunnel| connect_lac(&cluster.address(1 + tunnel % 3), tunnel.into())));
+    for caller in &mut callers {
+        caller.until("the tunnel is up", |caller| caller.lac.established);
+        (1..=25).for_each(|call| _ = caller.place_call(call));
+        caller
+            .until("all are online", |caller| caller.lac.line.calls.values().all(|call| call.client.is_up()));
+    }
+    for node in 1..=3 {
+        cluster.node(node).edit_configuration(|file| file.replace("'10M'", "'20M'")).unwrap();
+    }
+    expect(&cluster, "reload --all --apply-rates", true, "175 online sessions got new rates");
+
+    let leader = cluster.leader(1);
+    let drained = cluster.cluster(leader, &["drain", &leader.to_string()]);
+    assert!(drained.status.success() && !text(&drained.stdout).contains("NO LEADER"), "{drained:?}");
 }

@@ -20,7 +20,9 @@ fn console_refuses_anonymous_users_lower_roles_and_forged_forms() {
     lac.dial(1, "257");
     let session = HttpClient::with_token(&cluster, 1, "read").session(&cluster, "257");
     let [reader, supporter] = ["read", "support"].map(|role| anonymous.clone().logged_in(role));
-    for page in ["/", "/search?q=nobody", "/line?who=257", "/lacs", "/lac?name=any", "/timeline"] {
+    for page in
+        ["/", "/search?q=nobody", "/line?who=257", "/lacs", "/lac?name=any", "/lines?lac=any", "/timeline"]
+    {
         assert_eq!(anonymous.get(page).header("location"), format!("/login?{}", super::query("next", page)));
         let answer = reader.get(page);
         assert!(

@@ -80,7 +80,13 @@ pub(crate) fn flapping(fixture: &mut ChaosFixture) -> Result<()> {
 pub(crate) fn isolation_limit(fixture: &mut ChaosFixture) -> Result<()> {
     restart_with(fixture, "[cluster]\n", SHORT_ISOLATION)?;
     let survivor = begin(fixture, kill_majority)?;
-    churn(fixture, SHORT)?;
+    churn(fixture, SHORT - ROUND)?;
+    let service = fixture.bed.node(survivor)?.run_cli(&["status"])?["service"].take();
+    let checked = fixture.simulator.check(ROUND)?;
+    expect_that(
+        service == "established" && checked.pings_answered >= fixture.params.sessions.into(),
+        || format!("the survivor does not serve, or does not say so: {service}, {checked:?}"),
+    )?;
     wait_for_problem(fixture, survivor, "no_ride_through")?;
     wait_for(fixture, "the survivor to withdraw", |fixture| {
         let from_lacs = fixture.bed.router(1).nodes_for(&ANYCAST.to_string())?;
@@ -89,8 +95,9 @@ pub(crate) fn isolation_limit(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.bed.route_lacs_to("add", survivor)?;
     let checked = fixture.simulator.check(ROUND)?;
     fixture.bed.route_lacs_to("del", survivor)?;
-    expect_that(checked.tunnels_answered + checked.pings_answered == 0, || {
-        format!("the isolated node still serves: {checked:?}")
+    let service = fixture.bed.node(survivor)?.run_cli(&["status"])?["service"].take();
+    expect_that(checked.tunnels_answered + checked.pings_answered == 0 && service == "nobody", || {
+        format!("the isolated node still serves, or says so: {service}, {checked:?}")
     })?;
     fixture.hang_up_spare_calls()?;
     fixture.end_excuse()?;

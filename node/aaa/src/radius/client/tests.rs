@@ -658,3 +658,17 @@ fn a_suspect_server_is_tried_again() {
     bench.reply(&request, Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.health(), ["alive", "alive"]);
 }
+
+#[test]
+fn dead_backup_recovers_although_the_primary_takes_all_requests() {
+    let mut bench =
+        ClientFixture::new([1, 2].map(|it| EndpointSettings { tries: 1, ..server(it, it.into()) }).into());
+    bench.submit(login_request(0, "bob")).expect("taken");
+    bench.run_for_seconds(5);
+    assert_eq!((answer_at(&mut bench, 1, 40), bench.health()), (1, vec!["alive", "dead"]));
+    (1..=5).for_each(|token| bench.submit(login_request(token, "bob")).expect("taken"));
+    let to_backup = Vec::from_iter(bench.sent().into_iter().filter(|packet| to_host(packet) == 2));
+    assert_eq!(Vec::from_iter(to_backup.iter().map(|packet| packet.octets[0])), [12], "one Status-Server");
+    bench.reply(&to_backup[0], Code::ACCESS_ACCEPT, signed);
+    assert_eq!(bench.health(), ["alive", "alive"]);
+}

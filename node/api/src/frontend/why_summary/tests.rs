@@ -285,3 +285,33 @@ fn a_mass_redial_explains_an_offline_subscriber_unless_the_login_was_rejected() 
     assert_fault_and_note(&during_redial(rejected), "side account", "mass redial");
     assert_fault_and_note(&during_redial(call(2_000, "line", "lost")), "line or carrier", "mass redial");
 }
+
+#[test]
+fn flapping_line_comes_before_the_latency_of_its_lac() {
+    let slow = crate::Trouble {
+        symptom: Some(crate::LineSymptom::Latency),
+        party: Some(crate::FaultParty::Carrier),
+        ..Default::default()
+    };
+    let quality = Some(Box::new(crate::LineQuality { delay: Some(slow), ..Default::default() }));
+    let session = SessionInfo { diagnosis: Some(Diagnosis { quality, ..Diagnosis::default() }), ..healthy() };
+    let summary = |sessions: &[SessionInfo], drops| {
+        summary_of_report(|report| {
+            report.sessions = sessions.to_vec();
+            report.past = (1..=drops).map(|minutes| call(minutes, "line", "carrier lost")).collect();
+        })
+    };
+    let online = std::slice::from_ref(&session);
+    assert!(summary(online, 1).fault.starts_with("the carrier"));
+    for summary in [summary(online, 6), summary(&[], 6)] {
+        assert_fault_and_note(&summary, "the line", "disconnected 6 times");
+        assert!(summary.remedy.starts_with("The line keeps dropping"), "{summary:?}");
+    }
+}
+
+#[test]
+fn call_that_is_ending_is_neither_negotiating_nor_healthy() {
+    let summary = summary_of_session(|session, _| session.state = "disconnecting".to_owned());
+    assert_eq!(summary.headline, "ada is disconnecting.");
+    assert!(summary.fault.starts_with("not known yet"), "{summary:?}");
+}

@@ -1,0 +1,123 @@
+//! Tests in Chromium what a support desk does on a line's page, with HTTPS, RADIUS, CHAP and days of graph data.
+
+use std::fs;
+
+use holdfast_ppp_client::Client;
+use serde_json::json;
+
+use super::browser::{Browser, ENTER};
+use super::{LacThread, PASSWORD, configure};
+use crate::fixture::TestCluster;
+use crate::mock_radius::{MockRadius, SECRET, STOP};
+
+const DAYS: u64 = 3;
+
+/// Stores the samples that node 1 would have taken in the last days.
+fn write_timeline(cluster: &TestCluster) {
+    let now = holdfast_io::clock::unix().as_secs() / 3_600;
+    fs::create_dir_all(cluster.path("1/timeline")).unwrap();
+    for hour in now - 24 * DAYS..now {
+        let sample = |at: u64| {
+            let sample =
+                json!({ "ms": 100_000, "sessions": [900, 900 + hour % 24], "bytes": [1 << 30, 1 << 27] });
+            let id = json!({ "ms": hour * 3_600_000 + at * 100_000, "by": 1, "n": 0 });
+            format!("{}\n", json!({ "id": id, "rev": 0, "sample": sample }))
+        };
+        let lines = String::from_iter((0..36).map(sample));
+        fs::write(cluster.path(&format!("1/timeline/{hour}")), format!("HFTIME 1\n{lines}")).unwrap();
+    }
+}
+
+fn dial(cluster: &TestCluster, lac: &LacThread, call: u16, user: &'static str) {
+    lac.with(move |caller| {
+        caller.lac.line.calling_number = Some(format!("+49 30 {}", user.len()).into());
+        let id = caller.place_call(call);
+        caller.lac.call(id).client = Client::full(user, "pw", call.into());
+    });
+    cluster.until("the call is online", || lac.is_up(call));
+}
+
+#[test]
+#[ignore = "needs chromium and chromedriver"]
+fn line_page_stays_true_while_it_is_traced_selected_and_disconnected() {
+    let cluster = TestCluster::new();
+    let (radius, pair) = (MockRadius::start(&cluster.address(0)), ["lns.example".to_owned()]);
+    let pair = rcgen::generate_simple_self_signed(pair).unwrap();
+    let [certificate, key] = ["web.pem", "web.key"].map(|name| cluster.path(name));
+    fs::write(&certificate, pair.cert.pem())
+        .and_then(|()| fs::write(&key, pair.signing_key.serialize_pem()))
+        .unwrap();
+    let sections = format!(
+        "certificate = {certificate:?}\nkey = {key:?}\n\
+         [[radius]]\naddress = '{}'\nauth_port = {}\nacct_port = {}\nsecret = '{SECRET}'\n",
+        radius.access.ip(),
+        radius.access.port(),
+        radius.accounting.port()
+    );
+    configure(&cluster, &[1, 2, 3], &sections);
+    for node in 1..=3 {
+        cluster.node(node).edit_configuration(|file| file.replace("[\"pap\"]", "[\"chap-md5\"]")).unwrap();
+    }
+    write_timeline(&cluster);
+    let _nodes = cluster.start_three();
+    let lac = LacThread::new(&cluster, 1, 1);
+    dial(&cluster, &lac, 1, "ann@isp");
+
+    let (browser, origin) = (Browser::start(&cluster), format!("https://{}:9702", cluster.address(2)));
+    browser.resize(1280, 900);
+    browser.go(&format!("{origin}/line?who=ann@isp&last=7d"));
+    browser.type_into("#name", "support");
+    browser.type_into("#password", &format!("{PASSWORD}{ENTER}"));
+    browser.until_shows("#verdict .badge", "Online");
+    browser.until_shows("footer", "UTC+05:30");
+    browser.click("#trace");
+    browser.until_shows("#trace-state", "Tracing");
+    browser.click(".confirm summary");
+    browser.evaluate("[1, 2].forEach(() => document.querySelector('.confirm button').click())");
+    browser.until_shows("#verdict .badge", "Offline");
+    dial(&cluster, &lac, 2, "joann@isp");
+    dial(&cluster, &lac, 3, "ann@isp");
+    browser.until_shows("#trace-lines", "IPCP");
+    let trace = browser.text("#trace-lines");
+    assert!(
+        ["CDN", "ICRQ", "CHAP"].iter().all(|it| trace.contains(it)) && !trace.contains("joann"),
+        "{trace}"
+    );
+    assert!(browser.evaluate("location.search").as_str().unwrap().ends_with("last=7d"));
+    assert!(!browser.text("main").contains("nothing was disconnected"));
+    cluster.until("the session is billed", || !radius.records(STOP).is_empty());
+
+    browser.until_shows("#verdict .badge", "Online");
+    browser.evaluate("getSelection().selectAllChildren(document.querySelector('main'))");
+    cluster.until("a card says that it is held", || {
+        browser.evaluate("!!document.querySelector('.held')") == true
+    });
+    lac.with(|caller| caller.hang_up(3));
+    browser.until_shows("#verdict .badge", "Offline");
+    browser.until_shows("#calls", "carrier");
+    let requests = cluster.log(2).matches("request=\"GET /line\" parameters").count();
+    let updates = browser.evaluate(
+        "performance.getEntriesByType('resource').filter((it) => it.name.includes('/line?')).length",
+    );
+    assert!(updates.as_u64() >= Some(3) && requests <= 3, "{updates} updates wrote {requests} audit lines");
+
+    browser.resize(360, 740);
+    let fits = |element| browser.evaluate(&format!("{element}.scrollWidth <= {element}.clientWidth")) == true;
+    assert!(fits("document.documentElement") && fits("document.getElementById('trace-lines')"));
+    browser.go(&format!("{origin}/search?q=%2B49+30"));
+    browser.until_shows("main tbody", "+49 30 9");
+    for page in ["/timeline?last=7d", "/", "/lacs", "/lac?name=lac-1", "/lines?lac=lac-1"] {
+        browser.go(&format!("{origin}{page}"));
+        assert!(fits("document.documentElement") && browser.text("#failure").is_empty(), "{page}");
+    }
+    browser.go(&format!("{origin}/timeline?last=25h"));
+    for has_data in [true, true, false] {
+        let from = browser.text("#history .legend");
+        browser.click("#earlier");
+        cluster.until("the earlier period is shown", || {
+            ![&from[..], ""].contains(&&browser.text("#history .legend")[..])
+        });
+        assert_eq!(!browser.text("#history").contains("Nothing was measured"), has_data);
+    }
+    assert_eq!(browser.errors(), [(); 0].map(|()| serde_json::Value::Null));
+}
