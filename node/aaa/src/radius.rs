@@ -14,6 +14,7 @@ mod builder;
 mod cisco_acl;
 pub mod classification;
 pub mod client;
+pub mod dry_run;
 pub mod error;
 pub mod packet;
 pub mod quota;

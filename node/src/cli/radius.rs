@@ -1,7 +1,9 @@
-//! `holdfast radius test`: sends one Access-Request and shows what Holdfast would do with the reply.
+//! `holdfast radius`. Its `test` sends one Access-Request and shows what Holdfast would do with the reply.
 //!
 //! It needs only the configuration file, not a running node, so it also works before the first subscriber is
 //! migrated.
+
+mod audit;
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
@@ -62,6 +64,11 @@ enum RadiusCommand {
     /// The test opens no session and sends no accounting. The exit code is 0 if the login would be accepted
     /// or the session would be switched to another LNS, and 1 otherwise.
     Test(RadiusTestArgs),
+    /// Find the users of a FreeRADIUS server who would not keep their service, without contacting anybody
+    ///
+    /// Each user's reply goes through the code of a real login. The exit code is 0 if all users would get what their
+    /// replies ask for, and 1 otherwise.
+    Audit(audit::AuditArgs),
 }
 
 #[derive(Debug, Args)]
@@ -102,8 +109,19 @@ enum AuthMethodArg {
 }
 
 pub(super) fn run(args: &RadiusArgs) -> Result<(), CliError> {
-    let RadiusCommand::Test(test) = &args.command;
-    let mut config = super::load_config(&args.config)?;
+    let config = super::load_config(&args.config)?;
+    let (RadiusCommand::Test(RadiusTestArgs { lac, .. })
+    | RadiusCommand::Audit(audit::AuditArgs { lac, .. })) = &args.command;
+    if let Some(lac) = lac.as_ref().filter(|name| config.lac_named(name).is_none()) {
+        return Err(CliError::Usage(format!("the configuration has no [[lac]] section named {lac:?}")));
+    }
+    match &args.command {
+        RadiusCommand::Test(test) => run_test(config, test),
+        RadiusCommand::Audit(audit) => audit::run(&config, audit),
+    }
+}
+
+fn run_test(mut config: Config, test: &RadiusTestArgs) -> Result<(), CliError> {
     let name = names::bytes(&test.user);
     let lookups = Lookups::of(&config, LOOKUP_TIMEOUT);
     lookups.apply(&mut config);
@@ -208,9 +226,6 @@ fn keep_only_server(config: &mut Config, address: &RadiusHost) -> Result<Vec<Str
 
 /// Returns the RADIUS server groups that a real login would use.
 fn groups<'c>(config: &'c Config, test: &RadiusTestArgs, name: &[u8]) -> Result<&'c [String], CliError> {
-    if let Some(lac) = test.lac.as_ref().filter(|name| config.lac_named(name).is_none()) {
-        return Err(CliError::Usage(format!("the configuration has no [[lac]] section named {lac:?}")));
-    }
     match config.radius_groups(test.lac.as_deref().unwrap_or_default(), name) {
         [] => Err(CliError::Usage(
             "no RADIUS server is configured to authenticate this user; check [[radius]], [[realm]] and \

@@ -85,6 +85,11 @@ impl MariaDb {
         ]))
     }
 
+    /// Like [`Self::query`], with a header row.
+    pub fn export(&self, sql: &str) -> Result<String> {
+        run(self.program("usr/bin/mariadb").args(["--batch", DATABASE, "--execute", sql]))
+    }
+
     fn program(&self, path: &str) -> Command {
         let mut command = Command::new(self.tree.join(path));
         command.env("LD_LIBRARY_PATH", library_path(&self.tree, &[])).stdin(Stdio::null());

@@ -1,6 +1,7 @@
 //! Tests billing with Debian's FreeRADIUS and MariaDB, with the stock schema and queries. The tests compare the rows of
 //! `radacct` with what the subscribers did.
 
+mod audit;
 mod delivery;
 mod fixture;
 mod identity;
@@ -29,8 +30,13 @@ struct Test {
     run: fn(&mut Isp) -> Result<()>,
 }
 
-const LONG_TESTS: &[&[Test]] =
-    &[delivery::LONG_TESTS, identity::LONG_TESTS, late_updates::LONG_TESTS, unverified::LONG_TESTS];
+const LONG_TESTS: &[&[Test]] = &[
+    audit::LONG_TESTS,
+    delivery::LONG_TESTS,
+    identity::LONG_TESTS,
+    late_updates::LONG_TESTS,
+    unverified::LONG_TESTS,
+];
 
 /// Runs all tests whose name contains the filter, one after the other.
 pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {

@@ -207,7 +207,8 @@ impl CurrentSession<'_> {
                 && wanted.interface_id.is_none_or(|id| {
                     self.row.ppp.iter().flat_map(|ppp| &ppp.ipv6cp).all(|ncp| ncp.peer == id)
                 })
-                && [0, grant.service.mtu].contains(&wanted.grant.service.mtu),
+                // The lowest of a reply's values applies.
+                && (wanted.grant.service.mtu == 0 || (1..=wanted.grant.service.mtu).contains(&grant.service.mtu)),
         )
     }
 

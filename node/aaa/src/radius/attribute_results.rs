@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use holdfast_config::radius_attributes::Action;
+
 use super::classification::ClassifiedAttribute;
 use super::error::AttributeValueError;
 use crate::policy::UnknownPolicy;
@@ -45,6 +47,24 @@ impl Outcome {
 }
 
 impl AttributeResult<'_> {
+    /// Whether the attribute is ignored, and the subscriber loses nothing by that.
+    pub fn is_needless(&self) -> bool {
+        use super::reply::{addresses_dns_and_mtu as addresses, switching};
+        let reasons = [
+            super::classification::EMPTY,
+            super::dry_run::NO_IPV6,
+            super::quota::WITHOUT_LIMIT,
+            super::rates_and_filters::NOT_BINDING,
+            super::reply::SWITCHED,
+            super::unsupported::MAIN_VRF,
+            super::unsupported::NO_LIMIT,
+            super::unsupported::COUNTER,
+            addresses::FIXED_INSTEAD,
+            switching::THIS_LNS,
+        ];
+        matches!(self.outcome, Outcome::Ignored(why) if self.item.action == Action::Harmless || reasons.contains(&why))
+    }
+
     /// The attribute's effect, or the reason why it has none.
     pub fn detail(&self) -> String {
         match &self.outcome {

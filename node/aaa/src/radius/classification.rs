@@ -15,6 +15,7 @@ use super::attributes::Attribute;
 use super::error::AttributeValueError;
 use super::packet::{ATTRIBUTE_HEADER, Packet};
 
+pub(super) const EMPTY: &str = "it has no value";
 const UNKNOWN: &str = "Holdfast does not use this attribute";
 const UNKNOWN_RESTRICTION: &str =
     "this looks like an access list, VRF, redirect or limit, in a form that Holdfast does not know";
@@ -86,7 +87,7 @@ impl<'a> ClassifiedAttribute<'a> {
         // An empty attribute sets nothing, but an empty tunnel attribute still shows that the user is meant
         // for another LNS.
         let is_void = whole.value.is_empty() && !matches!(action, Action::Tunnel(_));
-        let (action, effect) = if is_void { (Action::Ignore, "it has no value") } else { (action, effect) };
+        let (action, effect) = if is_void { (Action::Ignore, EMPTY) } else { (action, effect) };
         Self { name, action, effect, whole, value: Attribute { value, ..whole }, sequence: None }
     }
 

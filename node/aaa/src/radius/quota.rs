@@ -11,7 +11,7 @@ use super::attribute_results::{AttributeResult, Outcome};
 use super::classification::ClassifiedAttribute;
 use super::unsupported;
 
-const WITHOUT_LIMIT: &str = "has no effect without Session-Octets-Limit";
+pub(super) const WITHOUT_LIMIT: &str = "has no effect without Session-Octets-Limit";
 
 /// Collects the quota attributes of one packet.
 #[derive(Debug, Default)]

@@ -5,25 +5,21 @@ use holdfast_api::SessionQuota;
 use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::vendor::{ERX, MICROSOFT, microsoft};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
-use holdfast_config::radius_attributes::{Action, AddressingAttribute, Family, RateOrFilterAttribute};
+use holdfast_config::radius_attributes::{Action, AddressingAttribute, RateOrFilterAttribute};
 use holdfast_lns::ipv6::Ipv6Offer;
 use holdfast_lns::ipv6::cpe_options::DomainName;
 use holdfast_lns::rows::ipv6::PrefixKind;
-use holdfast_lns::rows::mppe;
 use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
-use holdfast_ppp::mppe::Mode;
 use holdfast_telemetry::names;
 use serde::Serialize;
 
 use super::attribute_results::{AttributeResult, Outcome};
 use super::classification::{ClassifiedAttribute, items};
+use super::dry_run::{self, DryRun};
 use super::packet::Packet;
 use super::quota;
-use super::rates_and_filters::AttributeContext;
-use super::reply::addresses_dns_and_mtu::AddressAttributeReader;
-use super::reply::{self, AccessRequestInfo, LoginDecision};
-use crate::authorization::{self, Login};
+use super::reply::AccessRequestInfo;
 
 /// Attributes whose values are passwords or keys: MS-CHAP-MPPE-Keys, MS-MPPE-Send-Key, MS-MPPE-Recv-Key,
 /// ERX-Tunnel-Password and so on.
@@ -111,30 +107,20 @@ pub struct GrantedSettings {
 
 /// Reads a verified reply as a login would.
 pub fn report(packet: &Packet<'_>, request: &AccessRequestInfo<'_>, config: &Config, lac: &str) -> Report {
-    let reading = reply::read(packet, request);
-    let fallback = config.aaa.unknown_policy.as_deref();
-    let (reply, mut attributes): (_, Vec<_>) = match packet.code() {
-        Code::ACCESS_ACCEPT => (
-            "Access-Accept",
-            reading.findings.iter().map(|finding| attribute_report(finding, fallback)).collect(),
-        ),
+    let DryRun { findings, result } = DryRun::of(packet, request, config, lac);
+    let report = |finding| {
+        let mut report = attribute_report(finding, config.aaa.unknown_policy.as_deref());
+        if let (Ok(profile), dry_run::WITHHELD) = (&result, report.detail.as_str()) {
+            dry_run::withheld_detail(finding, profile).unwrap_or_default().clone_into(&mut report.detail);
+        }
+        report
+    };
+    let (reply, attributes) = match packet.code() {
+        Code::ACCESS_ACCEPT => ("Access-Accept", findings.iter().map(report).collect()),
         Code::ACCESS_CHALLENGE => ("Access-Challenge", reject_attribute_reports(packet)),
         _ => ("Access-Reject", reject_attribute_reports(packet)),
     };
-    let granted = match reading.decision {
-        LoginDecision::Accept(mut profile) => authorize(&mut profile, request, config, lac).map(|()| {
-            for (finding, report) in reading.findings.iter().zip(&mut attributes) {
-                if let Some(why) = removed_later(finding, &profile, config) {
-                    (report.action, report.detail) = ("ignored", why);
-                }
-            }
-            granted(*profile, request)
-        }),
-        LoginDecision::Refuse(refusal) => {
-            Err(refusal.why.unwrap_or("the server rejected the user name or the password").to_owned())
-        }
-        LoginDecision::Unusable(why) | LoginDecision::UnknownName(_, why) => Err(why),
-    };
+    let granted = result.map(|profile| granted(*profile, request)).map_err(|failure| failure.to_string());
     Report {
         reply,
         attributes,
@@ -178,53 +164,6 @@ fn reject_attribute_reports(packet: &Packet<'_>) -> Vec<AttributeReport> {
         attribute_report(&AttributeResult { item, outcome }, None)
     };
     items(packet).into_iter().map(finding).collect()
-}
-
-fn authorize(
-    profile: &mut SubscriberProfile,
-    request: &AccessRequestInfo<'_>,
-    config: &Config,
-    lac: &str,
-) -> Result<(), String> {
-    let mppe = config.lac_named(lac).map(|lac| lac.mppe.mode()).unwrap_or_default();
-    if !profile.next.is_empty() {
-        let is_required = profile.mppe.max(Some(mppe)) == Some(Mode::Required);
-        return (!is_required).ok_or_else(|| mppe::REJECT_SWITCHED.to_owned());
-    }
-    let AttributeContext { policies, table_version, .. } = request.context;
-    let login = Login { config, policies, name: request.name, lac, mppe, is_sequenced: false, table_version };
-    authorization::authorize(login, profile, |own| own).map(drop).map_err(|refusal| refusal.to_string())
-}
-
-/// Why an attribute with a valid value has no effect in the authorized profile.
-fn removed_later(
-    finding: &AttributeResult<'_>,
-    profile: &SubscriberProfile,
-    config: &Config,
-) -> Option<String> {
-    let (Action::Network(kind), Outcome::Applied) = (finding.item.action, &finding.outcome) else {
-        return None;
-    };
-    match kind.family()? {
-        Family::V4 if !config.login.ipv4 => Some("[login] ipv4 is false".to_owned()),
-        Family::V4 if profile.ipv4.is_none() && kind != AddressingAttribute::Address => {
-            Some("the session has no IPv4".to_owned())
-        }
-        Family::V4 => None,
-        Family::V6 if !config.login.ipv6 => Some("[login] ipv6 is false".to_owned()),
-        Family::V6
-            if !profile.has_ipv6() && profile.interface_id.is_none() && profile.withheld.is_empty() =>
-        {
-            Some("the session has no IPv6 address, prefix or route".to_owned())
-        }
-        Family::V6 => {
-            let own = AddressAttributeReader::profile_from_attribute(&finding.item, kind)?;
-            let is_kept = own.prefixes.iter().all(|it| profile.prefixes.contains(it))
-                && own.routes.iter().all(|it| profile.routes.contains(it));
-            let value = own.first_network().filter(|_| !is_kept)?;
-            Some(profile.withheld.iter().rfind(|withheld| withheld.value == value)?.detail.clone())
-        }
-    }
 }
 
 fn granted(profile: SubscriberProfile, request: &AccessRequestInfo<'_>) -> GrantedSettings {

@@ -3,6 +3,8 @@
 mod acls;
 mod rates;
 
+pub(super) use rates::NOT_BINDING;
+
 use std::sync::LazyLock;
 
 use holdfast_cluster::records::Service;

@@ -10,7 +10,7 @@ pub(crate) mod ipv6;
 pub(crate) mod mppe;
 mod ms_chap;
 pub mod routes;
-mod switching;
+pub(super) mod switching;
 
 use std::net::SocketAddr;
 
@@ -37,7 +37,7 @@ use crate::policy::UnknownPolicy;
 /// (RFC 1334 §2.2.2).
 const LONGEST_MESSAGE: usize = 255;
 
-const SWITCHED: &str = "the session is switched, so the next LNS provides its service";
+pub(super) const SWITCHED: &str = "the session is switched, so the next LNS provides its service";
 const EXPIRED: &str = "the expiry date in WISPr-Session-Terminate-Time has passed";
 const OTHER_SERVICE: &str = "accepted for a Service-Type other than Framed";
 const OTHER_PROTOCOL: &str = "accepted for a Framed-Protocol other than PPP";

@@ -8,6 +8,9 @@ use super::classification::ClassifiedAttribute;
 
 /// The rejection reason for a volume of 0 that accompanies a non-zero volume, such as the low word of 4 GiB.
 pub(crate) const PART_OF_VOLUME: &str = "belongs to a data volume that another attribute sets";
+pub(super) const MAIN_VRF: &str = "names the main routing table";
+pub(super) const NO_LIMIT: &str = "0 means no limit";
+pub(super) const COUNTER: &str = "is a byte counter for accounting";
 
 /// Substrings that mark the key of a vendor's `KEY=VALUE` attribute as a restriction.
 const RESTRICTING_KEYS: &str = "acl access-list filter redirect url require splash logout vrf vpn-instance \
@@ -18,11 +21,9 @@ pub(crate) fn outcome(item: &ClassifiedAttribute<'_>, kind: UnsupportedRestricti
     use UnsupportedRestriction::{Block, ControlInfo, Quota, Rate, Setting, Time, Vrf};
     let text = item.value.text();
     match kind {
-        Vrf if text.is_ok_and(is_main_vrf) => Outcome::Ignored("names the main routing table"),
-        Quota | Rate | Time | Block if is_zero(item) => Outcome::Ignored("0 means no limit"),
-        ControlInfo if text.is_ok_and(|text| text.starts_with(['I', 'O'])) => {
-            Outcome::Ignored("is a byte counter for accounting")
-        }
+        Vrf if text.is_ok_and(is_main_vrf) => Outcome::Ignored(MAIN_VRF),
+        Quota | Rate | Time | Block if is_zero(item) => Outcome::Ignored(NO_LIMIT),
+        ControlInfo if text.is_ok_and(|text| text.starts_with(['I', 'O'])) => Outcome::Ignored(COUNTER),
         Setting if text.is_ok_and(|text| !has_restricting_key(text)) => {
             Outcome::Ignored("Holdfast does not use this setting")
         }

@@ -7,7 +7,7 @@ use super::attribute_results::Outcome;
 use super::classification::ClassifiedAttribute;
 use crate::Policies;
 
-const UNKNOWN: &str = "the configuration has no [[vrf]] with this name";
+pub const UNKNOWN: &str = "the configuration has no [[vrf]] with this name";
 
 /// Adds the VRF names in an attribute to `settings`. Returns a rejection if one of them is not configured.
 pub fn read(
@@ -15,23 +15,27 @@ pub fn read(
     policies: &Policies,
     settings: &mut VrfSettings,
 ) -> Option<Outcome> {
-    let words = || Vec::from_iter(item.value.text().unwrap_or_default().split_ascii_whitespace());
-    let (names, list) = match item.action {
-        Action::Vrf => (vec![selected(item, &words())], &mut settings.named),
-        Action::Network(AddressingAttribute::Route | AddressingAttribute::Route6) => {
-            (of_route(&words()), &mut settings.of_routes)
-        }
-        _ => return None,
-    };
-    for name in names {
-        // Junos writes "logical-system:routing-instance".
-        match name.map(|name| name.strip_prefix("default:").unwrap_or(name)) {
+    let list = if item.action == Action::Vrf { &mut settings.named } else { &mut settings.of_routes };
+    for name in names(item) {
+        match name {
             Some(name) if policies.knows_vrf(name) => list.push(name.to_owned()),
             Some(_) => return Some(Outcome::Rejected(UNKNOWN)),
             None => return Some(Outcome::Rejected("must name exactly one VRF")),
         }
     }
     None
+}
+
+/// The VRF names in an attribute, with `None` where one is missing.
+pub fn names<'a>(item: &ClassifiedAttribute<'a>) -> Vec<Option<&'a str>> {
+    let words = || Vec::from_iter(item.value.text().unwrap_or_default().split_ascii_whitespace());
+    let names = match item.action {
+        Action::Vrf => vec![selected(item, &words())],
+        Action::Network(AddressingAttribute::Route | AddressingAttribute::Route6) => of_route(&words()),
+        _ => Vec::new(),
+    };
+    // Junos writes "logical-system:routing-instance".
+    names.into_iter().map(|name| name.map(|name| name.strip_prefix("default:").unwrap_or(name))).collect()
 }
 
 fn selected<'a>(item: &ClassifiedAttribute<'_>, words: &[&'a str]) -> Option<&'a str> {

@@ -104,6 +104,8 @@ pub enum AddressingAttribute {
     },
     Dns6List,
     Mtu,
+    /// The largest TCP segment, which implies an MTU.
+    Mss(Family),
 }
 
 impl AddressingAttribute {
@@ -116,7 +118,7 @@ impl AddressingAttribute {
             | Self::Route
             | Self::Dns { .. }
             | Self::DnsList => Some(Family::V4),
-            Self::LineGroup | Self::Mtu => None,
+            Self::LineGroup | Self::Mtu | Self::Mss(_) => None,
             Self::Route6
             | Self::Address6
             | Self::InterfaceId

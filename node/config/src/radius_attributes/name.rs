@@ -109,6 +109,11 @@ impl AttributeName {
         Self { key, ..Self::new(Some(CISCO), cisco::AV_PAIR) }
     }
 
+    /// The vendor and the type number.
+    pub const fn numbers(&self) -> (Option<u32>, Option<u8>) {
+        (self.vendor, self.kind)
+    }
+
     /// The key of a Cisco pair; empty for other attributes.
     pub fn key(&self) -> &str {
         &self.key

@@ -182,14 +182,17 @@ pub static TABLE: &[AttributeGroup] = rows! {
         vsa(ERX, 1, "ERX-Virtual-Router-Name"), vsa(ERX, 45, "ERX-IpV6-Virtual-Router"), vsa(HUAWEI, 94, "Huawei-VPN-Instance"),
         vsa(ASCEND, 102, "Ascend-VRouter-Name"), vsa(REDBACK, 4, "Context-Name"), vsa(ACCEL_PPP, 1, "Accel-VRF-Name"),
         vsa(H3C, 104, "H3C-VPN-Instance"), vsa(ZTE, 4, "ZTE-Context-Name");
-    Action::Network(N::DnsList), "IPv4 DNS servers": pair("ip:dns-servers");
+    Action::Network(N::DnsList), "IPv4 DNS servers": pair("ip:dns-servers"), command!("ppp ipcp dns");
     Action::Network(N::Dns6 { is_primary: true }), "first IPv6 DNS server":
         vsa(ERX, 47, "ERX-Ipv6-Primary-Dns"), vsa(NOKIA, 105, "Alc-Ipv6-Primary-Dns");
     Action::Network(N::Dns6 { is_primary: false }), "IPv6 DNS server":
         standard(a::DNS_SERVER_IPV6_ADDRESS), vsa(ERX, 48, "ERX-Ipv6-Secondary-Dns"), vsa(NOKIA, 106, "Alc-Ipv6-Secondary-Dns"),
         vsa(HUAWEI, 154, "Huawei-DNS-Server-IPv6-address");
     Action::Network(N::Dns6List), "IPv6 DNS servers": pair("ipv6:ipv6-dns-servers-addr"), pair("ipv6:dns-servers");
-    Action::Network(N::Mtu), "largest IP packet to the subscriber": standard(a::FRAMED_MTU);
+    Action::Network(N::Mtu), "largest IP packet to the subscriber; the lowest value applies":
+        standard(a::FRAMED_MTU), command!("mtu"), command!("ip mtu"), command!("ipv6 mtu");
+    Action::Network(N::Mss(V4)), "largest TCP segment; lowers the MTU to 40 bytes more": command!("ip tcp adjust-mss");
+    Action::Network(N::Mss(V6)), "largest TCP segment; lowers the MTU to 60 bytes more": command!("ipv6 tcp adjust-mss");
 
     Action::Service(S::FilterId), "name of a filter or policy, or rate limits as DOWN/UP in kbit/s": standard(a::FILTER_ID);
     Action::Service(S::FilterRules), "filter rules of the session": standard(a::NAS_FILTER_RULE);
@@ -355,7 +358,9 @@ pub static TABLE: &[AttributeGroup] = rows! {
     Action::Harmless, "is not needed for the service":
         standard(a::FRAMED_ROUTING), standard(a::FRAMED_COMPRESSION), standard(a::PORT_LIMIT),
         standard(a::ROUTE_IPV6_INFORMATION), pair("ipv6:ipv6-unnumbered"), command!("ipv6 unnumbered"),
-        pair("ip:ip-unnumbered"), command!("ip unnumbered"), vsa(MICROSOFT, 30, "MS-Primary-NBNS-Server"),
+        pair("ip:ip-unnumbered"), command!("ip unnumbered"), command!("description"), command!("ipv6 enable"),
+        command!("load-interval"), command!("ppp mtu adaptive"), command!("no ip proxy-arp"), command!("no ip redirects"),
+        vsa(MICROSOFT, 30, "MS-Primary-NBNS-Server"),
         vsa(MICROSOFT, 31, "MS-Secondary-NBNS-Server"), vsa(WISPR, 1, "WISPr-Location-ID"), vsa(WISPR, 2, "WISPr-Location-Name"),
         vsa(WISPR, 3, "WISPr-Logoff-URL"), vsa(WISPR, 5, "WISPr-Bandwidth-Min-Up"), vsa(WISPR, 6, "WISPr-Bandwidth-Min-Down"),
         vsa(WISPR, 11, "WISPr-Billing-Class-Of-Service"), vsa(MIKROTIK, 21, "Mikrotik-Wireless-Comment"),

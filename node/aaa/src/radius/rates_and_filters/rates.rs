@@ -6,7 +6,7 @@ use crate::radius::attribute_results::Outcome;
 use crate::radius::rate_formats::{self, RateAndBurst, RateLimitScope, ScopedRateLimit};
 
 const WIDENED: &str = "Holdfast has no rate limits per access group, so this one applies to all traffic";
-const NOT_BINDING: &str = "limits only part of the traffic and is not below the rate limit of the session, \
+pub(crate) const NOT_BINDING: &str = "limits only part of the traffic and is not below the rate limit of the session, \
     so it has no effect";
 const PARTIAL_LIMIT_UNSUPPORTED: &str = "Holdfast cannot rate-limit only part of a subscriber's traffic";
 

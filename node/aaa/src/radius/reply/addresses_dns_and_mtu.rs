@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
 
-use holdfast_config::radius_attributes::AddressingAttribute as Kind;
+use holdfast_config::radius_attributes::{AddressingAttribute as Kind, Family};
 use holdfast_lns::subscriber_profile::{AddressAssignment, SubscriberProfile};
 use ipnet::Ipv4Net;
 
@@ -24,7 +24,7 @@ pub(crate) const NO_IPV4: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 const NOT_A_HOST: &str = "must be a valid host address";
 const OTHER_ADDRESS: &str = "a session has one IPv4 address, and the last one in the reply applies";
 pub(super) const OTHER_POOL: &str = "the reply names another pool of this kind, which applies instead";
-pub(super) const FIXED_INSTEAD: &str = "the reply has a fixed value, which applies instead of the pool";
+pub(crate) const FIXED_INSTEAD: &str = "the reply has a fixed value, which applies instead of the pool";
 
 /// Reads the address attributes of a reply into a profile. Attributes that depend on each other are kept until
 /// [`Self::finish`]. Each `usize` is the attribute's index in the reply's list of [`AttributeResult`]s.
@@ -35,7 +35,7 @@ pub(crate) struct AddressAttributeReader {
     addresses: Vec<(Ipv4Addr, usize)>,
     pools: Vec<(String, usize)>,
     ipv6: Ipv6AttributeReader,
-    mtu: u16,
+    mtu: Option<u16>,
 }
 
 impl AddressAttributeReader {
@@ -106,16 +106,32 @@ impl AddressAttributeReader {
             Kind::DnsList => return dns_list(&mut profile.dns, a),
             Kind::Dns6List => return dns_list(&mut profile.dns6, a),
             Kind::Mtu => {
-                let mtu = u16::try_from(a.u32()?).ok().filter(|mtu| *mtu >= 64);
-                self.mtu = mtu.ok_or(a.wrong("must be 64 to 65535 bytes"))?;
+                let mtu = item.binary_or_text(Attribute::u32, "must be a number")?;
+                self.lower_mtu(
+                    u16::try_from(mtu)
+                        .ok()
+                        .filter(|mtu| *mtu >= 64)
+                        .ok_or(a.wrong("must be 64 to 65535 bytes"))?,
+                );
+            }
+            Kind::Mss(family) => {
+                let mss: u32 = item.binary_or_text(Attribute::u32, "must be a number")?;
+                let mtu = mss.saturating_add(if family == Family::V4 { 40 } else { 60 });
+                // IPv6 would not work with less.
+                let mtu = u16::try_from(mtu).ok().filter(|mtu| *mtu >= 1_280);
+                self.lower_mtu(mtu.ok_or(a.wrong("must leave an MTU of at least 1280 bytes"))?);
             }
         }
         Ok(Outcome::Applied)
     }
 
+    fn lower_mtu(&mut self, mtu: u16) {
+        self.mtu = Some(self.mtu.map_or(mtu, |other| other.min(mtu)));
+    }
+
     /// Resolves the settings that depend on several attributes, and updates those attributes' outcomes.
     pub(crate) fn finish(self, profile: &mut SubscriberProfile, findings: &mut [AttributeResult<'_>]) {
-        profile.grant.service.mtu = self.mtu.into();
+        profile.grant.service.mtu = self.mtu.unwrap_or(0).into();
         self.ipv6.finish(profile, findings);
         let address = self.addresses.last().map(|(address, _)| *address);
         let pool = self.pools.last().map(|(name, _)| name.clone());

@@ -13,7 +13,7 @@ use crate::radius::tunnel_attributes::{self, NamedTunnels, VPDN_KEYS};
 
 const SWITCHING_DISABLED: &str =
     "the reply names no LNS and [aaa] forward is false, so the session is served locally";
-const THIS_LNS: &str = "the reply names this LNS, so the session is served locally";
+pub(crate) const THIS_LNS: &str = "the reply names this LNS, so the session is served locally";
 const OTHER_LNS: &str = "names no address of this LNS, and [aaa] forward is false";
 const NO_LNS: &str = "asks for tunnel switching, but the reply names no usable L2TP endpoint";
 const NOT_READ: &str = "tunnel switching does not use this attribute";
