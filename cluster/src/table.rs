@@ -13,6 +13,7 @@ mod apply;
 mod apply_result;
 mod digest;
 mod group_balancing;
+mod maintenance;
 mod mppe_sessions;
 mod outbox_eviction;
 mod ownership;
@@ -96,6 +97,7 @@ pub struct Table {
     version: u32,
     recovery_id: u64,
     timers: Timers,
+    maintenance: std::collections::BTreeSet<NodeId>,
     shared_networks: SharedNetworks,
     groups: Vec<Ownership>,
     incarnations: BTreeMap<NodeId, u64>,
@@ -128,6 +130,7 @@ impl Table {
             version: 1,
             recovery_id: 0,
             timers: Timers::default(),
+            maintenance: Default::default(),
             shared_networks: SharedNetworks::default(),
             groups: vec![Ownership::default(); Group::COUNT],
             incarnations: BTreeMap::new(),

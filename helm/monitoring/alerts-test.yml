@@ -259,3 +259,21 @@ tests:
             exp_annotations:
               summary: "A problem has lasted 15 minutes: site_down"
               description: "Run holdfast problems for the node, the cause and the remedy."
+
+  - name: a node in maintenance goes down, and then the quorum is lost
+    interval: 1m
+    input_series:
+      - {series: 'up{job="holdfast", instance="a"}', values: '1x4 0x30'}
+      - {series: 'holdfast_build_info{instance="a", id="1"}', values: '1x4 stale'}
+      - {series: 'holdfast_member_up{instance="b", member="1"}', values: '1x4 0x30'}
+      - {series: 'holdfast_member_maintenance{instance="b", member="1"}', values: '1x30'}
+      - {series: 'holdfast_problems{instance="b", code="maintenance"}', values: '1x30'}
+      - {series: 'holdfast_table_has_leader{instance="b"}', values: '1x24 0x10'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: HoldfastNodeDown}
+      - {eval_time: 20m, alertname: HoldfastMemberSilent}
+      - {eval_time: 20m, alertname: HoldfastProblem}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 28m
+        exp_samples: [{labels: '{alertname="HoldfastNoLeader"}', value: 1}]

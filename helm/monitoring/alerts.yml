@@ -2,22 +2,27 @@
 groups:
   - name: holdfast
     rules:
+      # Any member reports who is in maintenance, so this also covers a node that is down.
+      - record: instance:maintenance:active
+        expr: >-
+          group by (instance, pod) (label_replace(last_over_time(holdfast_build_info[7d]), "member", "$1", "id", "(.*)")
+          and on (namespace, service, member) holdfast_member_maintenance == 1)
       - alert: HoldfastNodeDown
-        expr: up{job="holdfast"} == 0
+        expr: up{job="holdfast"} == 0 unless on (instance, pod) instance:maintenance:active
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}"
           description: "In a cluster, its tunnels fail over to the other nodes if the node is down. Check that the host and the service are running: journalctl -u holdfast."
       - alert: HoldfastNotReady
-        expr: holdfast_ready == 0
+        expr: holdfast_ready == 0 unless on (instance, pod) instance:maintenance:active
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is not ready for new calls"
           description: "The node's /ready endpoint gives the reason and the remedy."
       - alert: HoldfastHindered
-        expr: holdfast_hindered == 1
+        expr: holdfast_hindered{reason="no_quorum"} == 1 or (holdfast_hindered == 1 unless on (instance, pod) instance:maintenance:active)
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -51,7 +56,7 @@ groups:
           summary: "{{ $labels.instance }} has lost the other node of its pair and takes no new calls"
           description: "Bring the other node back, or power it off and run holdfast cluster promote --force on this node before its isolation limit passes."
       - alert: HoldfastMemberSilent
-        expr: min by (namespace, service, member) (holdfast_member_up) == 0
+        expr: min by (namespace, service, member) (holdfast_member_up) == 0 unless on (namespace, service, member) holdfast_member_maintenance == 1
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -72,7 +77,7 @@ groups:
           description: "Run holdfast problems for the number of subscribers, the likely cause and the remedy. If a LAC was retired, run holdfast dismiss."
       - alert: HoldfastProblem
         # Only outages have the second metric.
-        expr: max by (namespace, service, code) (holdfast_problems unless holdfast_problem_subscribers) > 0
+        expr: max by (namespace, service, code) (holdfast_problems{code!="maintenance"} unless holdfast_problem_subscribers unless on (instance, pod) instance:maintenance:active) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -109,7 +114,7 @@ groups:
           summary: "Subscribers are rejected because an address pool is exhausted"
           description: "Add a prefix to the [[pool]] in the configuration file of every node, then reload."
       - alert: HoldfastRadiusServerDown
-        expr: holdfast_radius_up == 0
+        expr: holdfast_radius_up == 0 unless on (instance, pod) instance:maintenance:active
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -122,7 +127,7 @@ groups:
           summary: "{{ $value }} sessions are online without authentication or accounting, because of a RADIUS outage"
           description: "Repair RADIUS. If the sessions stay afterwards, run holdfast problems, and check the test account and accounting."
       - alert: HoldfastNoRadius
-        expr: max by (instance, group, purpose) (holdfast_radius_up) == 0
+        expr: max by (instance, group, purpose) (holdfast_radius_up unless on (instance, pod) instance:maintenance:active) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -155,14 +160,14 @@ groups:
           summary: "Accounting records were moved to a file, because no node has their server group"
           description: "Replay the file in the directory undelivered on {{ $labels.instance }} with radclient."
       - alert: HoldfastLacking
-        expr: holdfast_lacking == 1
+        expr: holdfast_lacking == 1 unless on (instance, pod) instance:maintenance:active
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} lacks a filter or RADIUS: {{ $labels.reason }}"
           description: "holdfast status on that node gives the remedy."
       - alert: HoldfastVrfDown
-        expr: holdfast_vrf_up == 0
+        expr: holdfast_vrf_up == 0 unless on (instance, pod) instance:maintenance:active
         for: 1m
         labels: {severity: warning}
         annotations:

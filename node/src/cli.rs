@@ -39,8 +39,8 @@ use std::process::ExitCode;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use holdfast_api::ClientError;
 use holdfast_api::frontend::human;
-use holdfast_api::{ClientError, TunnelOrSessionId};
 use holdfast_config::{Config, LoadError, STANDARD_FILE};
 use holdfast_members::peers::credentials;
 use holdfast_telemetry::names;
@@ -304,29 +304,8 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Disconnect a session, a tunnel, or all sessions of a user or a LAC
-    #[command(group = clap::ArgGroup::new("what").args(["id", "lac", "user"]).required(true))]
-    Disconnect {
-        /// Session (TUNNEL/SESSION) or tunnel (TUNNEL), as listed by `holdfast sessions` and `holdfast
-        /// tunnels`
-        id: Option<TunnelOrSessionId>,
-        /// Disconnect all sessions of this LAC one by one, then close its tunnels
-        ///
-        /// NAME is the LAC's host name, its address, or the name of a [[lac]] section.
-        #[arg(long, value_name = "NAME", value_parser = name_argument())]
-        lac: Option<String>,
-        /// Disconnect all sessions of this user
-        #[arg(long, value_name = "NAME", value_parser = name_argument())]
-        user: Option<String>,
-        /// With --lac, disconnect sessions at this rate, such as 600/min or 5000/h; at most 50/s
-        #[arg(long, value_name = "RATE", default_value = "20/s", requires = "lac")]
-        rate: holdfast_api::frontend::paced_bulk_disconnect::DisconnectRate,
-        #[command(flatten)]
-        node: NodeArgs,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
+    /// Disconnect a session, a tunnel, all sessions of a user or a LAC, or selected sessions
+    Disconnect(disconnect::DisconnectArgs),
     /// Reload the configuration file (same as SIGHUP)
     Reload(reload::ReloadArgs),
     /// Stop the node; its sessions move to other nodes, or resume after a prompt restart
@@ -526,13 +505,7 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::SupportBundle(args)) => support_bundle::run(args),
         Some(Command::Export { user, node }) => export_and_forget::export(&node, user),
         Some(Command::Forget { user, yes, node, json }) => export_and_forget::forget(&node, user, yes, json),
-        Some(Command::Disconnect { lac: Some(name), rate, node, json, .. }) => {
-            disconnect::lac(&node, &name, rate, json)
-        }
-        Some(Command::Disconnect { user: Some(user), node, json, .. }) => disconnect::user(&node, user, json),
-        Some(Command::Disconnect { id, node, json, .. }) => {
-            disconnect::disconnect(&node, id.expect("clap requires an ID or a LAC"), json)
-        }
+        Some(Command::Disconnect(args)) => disconnect::run(args),
         Some(Command::Cluster(command)) => cluster::run(command),
         Some(Command::Reload(args)) => reload::reload(&args),
         Some(Command::Shutdown { in_turn: true, lock_timeout, node, json, .. }) => {

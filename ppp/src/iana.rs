@@ -72,6 +72,8 @@ pub mod lcp_option {
     pub const MAGIC_NUMBER: u8 = 5;
     pub const PFC: u8 = 7;
     pub const ACFC: u8 = 8;
+    /// RFC 1990 §5.1.1.
+    pub(crate) const MRRU: u8 = 17;
 }
 
 /// IPCP configuration options (RFC 1332 §3, RFC 1877 §1).

@@ -96,7 +96,13 @@ struct BaseLinkState {
     rejections: RejectRateLimiter,
     /// User data has flowed since the link opened.
     data_seen: bool,
+    wants_multilink: bool,
     finished: bool,
+}
+
+fn has_multilink(options: &[u8]) -> bool {
+    crate::packet::parse_options(options)
+        .is_ok_and(|all| all.iter().any(|option| option.kind == crate::iana::lcp_option::MRRU))
 }
 
 impl Link {
@@ -109,6 +115,8 @@ impl Link {
         seed: impl Into<Seed>,
     ) -> Self {
         let mut shared = BaseLinkState::new(config, None, seed.into());
+        let of_lac = proxy.into_iter().flat_map(|proxy| [&proxy.initial_received, &proxy.last_received]);
+        shared.wants_multilink = of_lac.flatten().any(|options| has_multilink(options));
         let machine = Box::new(PhaseStateMachine::start(now, proxy, &mut shared));
         Self { shared, machine: Some(machine) }
     }
@@ -141,9 +149,14 @@ impl Link {
         };
         if frame.protocol == protocol::LCP
             && let Ok(packet) = Packet::parse(frame.information)
-            && matches!(packet.code, code::ECHO_REQUEST | code::ECHO_REPLY | code::DISCARD_REQUEST)
         {
-            return self.handle_echo(now, &packet);
+            match packet.code {
+                code::ECHO_REQUEST | code::ECHO_REPLY | code::DISCARD_REQUEST => {
+                    return self.handle_echo(now, &packet);
+                }
+                code::CONFIGURE_REQUEST => self.shared.wants_multilink |= has_multilink(packet.data),
+                _ => {}
+            }
         }
         self.shared.keepalive.note_received(now);
         let is_encrypted = frame.protocol == protocol::MPPE && self.shared.encryption.is_some();
@@ -236,6 +249,11 @@ impl Link {
         })
     }
 
+    /// Whether the peer has asked for multilink PPP, which is always rejected.
+    pub fn wants_multilink(&self) -> bool {
+        self.shared.wants_multilink
+    }
+
     /// Returns whether LCP is open. A peer that renegotiates LCP must authenticate again.
     pub fn is_established(&self) -> bool {
         match &self.machine {
@@ -303,6 +321,7 @@ impl BaseLinkState {
             encryption: None,
             rejections: RejectRateLimiter::default(),
             data_seen: false,
+            wants_multilink: false,
             finished: false,
         }
     }

@@ -14,6 +14,9 @@ pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 19 } else { 18 };
 /// member with an earlier release would refuse their renewal.
 pub const IPV6_VERSION: u32 = 18;
 
+/// The first version that stores which nodes are in maintenance.
+pub const MAINTENANCE_VERSION: u32 = 18;
+
 /// The version of a table that has never been raised.
 pub const FIRST_VERSION: u32 = 1;
 

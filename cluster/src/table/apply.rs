@@ -103,6 +103,7 @@ impl Table {
                 self.finalize(finalize.unwrap_or_default());
                 Ok(())
             }
+            Some(Kind::SetMaintenance(change)) => self.set_maintenance(&change),
             Some(Kind::SetTimers(step)) => self.timers.after(&step).map(|timers| self.timers = timers),
             Some(Kind::ChangeSharedNetworks(change)) => {
                 self.change_shared_networks(&change.add, &change.remove)

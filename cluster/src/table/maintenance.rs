@@ -23,7 +23,8 @@ impl Table {
     }
 
     pub(super) fn set_maintenance(&mut self, change: &SetMaintenance) -> Result<(), Refusal> {
-        let [before, after] = [&change.before, &change.after].map(|ids| BTreeSet::from_iter(ids.iter().copied().map(NodeId::new)));
+        let [before, after] = [&change.before, &change.after]
+            .map(|ids| BTreeSet::from_iter(ids.iter().copied().map(NodeId::new)));
         (after.len() <= NODES_MAX).ok_or(Refusal::Full("nodes in maintenance"))?;
         // The command may arrive twice.
         (self.maintenance == before || self.maintenance == after)
@@ -40,7 +41,8 @@ mod tests {
     #[test]
     fn of_two_changes_that_assume_the_same_state_only_the_first_applies() {
         let mut table = Table::default();
-        let accepted = [1, 2, 1].map(|node| table.set_maintenance(&SetMaintenance { before: vec![], after: vec![node] }).is_ok());
+        let accepted = [1, 2, 1]
+            .map(|node| table.set_maintenance(&SetMaintenance { before: vec![], after: vec![node] }).is_ok());
         assert_eq!((accepted, table.maintenance()), ([true, false, true], &[NodeId::new(1)].into()));
     }
 }

@@ -51,6 +51,7 @@ impl Table {
             recovery_id: self.recovery_id,
             timers: (self.timers != Timers::default()).then(|| self.timers.to_row()),
             shared_networks: super::shared_networks::encode(self.shared_networks.iter().copied()),
+            maintenance: self.maintenance.iter().map(|node| node.get()).collect(),
             next_accounting: self.outbox.next,
             accounting_dropped: self.outbox.dropped,
             groups: (0..).zip(&self.groups).map(|(number, group)| group_record(number, group)).collect(),

@@ -41,6 +41,11 @@ pub struct Policies {
 )]
 pub struct UnknownPolicy(pub String);
 
+/// The names that a session's policy may stand for. A session with one policy for each direction stores `UP/DOWN`.
+pub fn stored_names(stored: &str) -> impl Iterator<Item = &str> {
+    std::iter::once(stored).chain(stored.split_once('/').into_iter().flat_map(<[&str; 2]>::from))
+}
+
 struct AppliedPolicies {
     /// The unknown names that the fallback policy replaced.
     unknown: Vec<String>,

@@ -76,7 +76,9 @@ impl AccessedSubscribers {
     ) -> Option<Self> {
         let user = match request {
             Request::Sessions { user: None } => return None,
-            Request::Disconnect { id } | Request::Series { of: QualityQueryTarget::Session(id), .. } => {
+            // Only a network can single a subscriber out. Any other selection is logged like the whole list.
+            Request::Select { selection } if selection.prefix.is_none() => return None,
+            Request::Disconnect { id, .. } | Request::Series { of: QualityQueryTarget::Session(id), .. } => {
                 backend.user_of(*id)
             }
             _ => None,
@@ -126,12 +128,13 @@ pub(crate) fn log_request(operator: Option<OperatorIdentity>, request: &Request)
             "collected a support bundle with personal data",
             node.map(|node| format!("node {node}")).unwrap_or_default(),
         ),
+        Request::Select { selection } => ("searched for sessions", selection.to_string()),
         Request::Find { who } => ("searched for sessions", who.clone()),
         Request::Trace { who, packets, .. } if packets.is_empty() => ("started a trace", who.clone()),
         Request::Trace { who, .. } => ("started a trace with data packets", who.clone()),
         Request::Forget { user } => ("deleted the call history of a user", user.clone()),
         Request::Sessions { user: Some(user) } => ("searched for sessions", user.clone()),
-        Request::Disconnect { id } => ("disconnected a session or tunnel", id.to_string()),
+        Request::Disconnect { id, .. } => ("disconnected a session or tunnel", id.to_string()),
         Request::Sessions { user: None } => ("listed all sessions", String::new()),
         Request::Reload => ("reloaded the configuration", String::new()),
         Request::Configuration { operation: super::ConfigOperation::Reload(options) } if !options.dry_run => {

@@ -16,6 +16,10 @@ pub enum ClusterOperation {
         /// The node to drain.
         node: NodeId,
     },
+    /// Take a node out of service: move its tunnel groups, and withdraw its routes.
+    BeginMaintenance { node: NodeId },
+    /// Put a node back into service, with its share of the tunnel groups.
+    EndMaintenance { node: NodeId },
     /// Give a drained or restarted node its share of the tunnel groups.
     Undrain {
         /// The node that receives the groups.
@@ -144,6 +148,10 @@ pub struct NodeStatus {
     pub no_way_to_core: bool,
     /// True if the member is a witness: it votes but owns no tunnel groups.
     pub witness: bool,
+    /// True if an operator has taken the node out of service.
+    pub maintenance: bool,
+    /// The `name` in its `[[member]]` section, if it has one.
+    pub name: String,
     /// Role in the Raft group: `voter`, `learner` (replicates the session table but does not vote) or `none`.
     pub membership: String,
     /// True if the member is the Raft leader.

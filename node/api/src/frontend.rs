@@ -15,7 +15,6 @@ pub mod why_summary;
 
 use crate::{
     Answer, ApiBackend, ApiError, Client, ClientError, ErrorCode, Reply, Request, SessionInfo, TunnelInfo,
-    TunnelOrSessionId,
 };
 
 /// A node, either behind its control socket or in this process.
@@ -35,10 +34,10 @@ pub trait NodeApi {
         Ok(tunnels)
     }
 
-    /// Calls `take` with each session of `user`, or with every session if `user` is `None`.
+    /// Calls `take` with each session that a request lists.
     async fn each_session(
         &mut self,
-        user: Option<&str>,
+        request: Request,
         mut take: impl FnMut(SessionInfo),
     ) -> Result<(), ApiError> {
         let take = |reply| {
@@ -46,12 +45,7 @@ pub trait NodeApi {
                 take(*info);
             }
         };
-        self.each_reply(Request::Sessions { user: user.map(str::to_owned) }, take).await
-    }
-
-    /// Disconnects a session or a tunnel.
-    async fn end(&mut self, id: TunnelOrSessionId) -> Result<(), ApiError> {
-        self.each_reply(Request::Disconnect { id }, drop).await
+        self.each_reply(request, take).await
     }
 }
 

@@ -23,12 +23,12 @@ impl OperatorAction {
     /// Returns `None` for a query. Call it before the command runs, while its session still exists.
     pub fn of(request: &Request, backend: &impl ApiBackend) -> Option<Self> {
         Some(match request {
-            Request::Disconnect { id: id @ TunnelOrSessionId::Session(..) } => {
+            Request::Disconnect { id: id @ TunnelOrSessionId::Session(..), .. } => {
                 Self::new(Self::DISCONNECT_SESSION, "disconnected a session")
                     .about(id)
                     .of_user(&backend.user_of(*id).unwrap_or_default())
             }
-            Request::Disconnect { id } => Self::new("disconnect_tunnel", "closed a tunnel").about(id),
+            Request::Disconnect { id, .. } => Self::new("disconnect_tunnel", "closed a tunnel").about(id),
             // The event must not keep the name that is being erased.
             Request::Forget { .. } => Self::new("forget", "deleted the data of a user"),
             Request::Reload => Self::new("reload", "asked for a reload"),
@@ -63,6 +63,12 @@ impl OperatorAction {
 
     pub fn disconnect_lac(lac: &str) -> Self {
         Self::new("disconnect_lac", "began to disconnect a LAC").about(lac)
+    }
+
+    pub fn disconnect_selection(selection: &super::SessionSelection) -> Self {
+        // A network may be that of one subscriber, and only `user` can be erased.
+        let selection = super::SessionSelection { prefix: None, ..selection.clone() };
+        Self::new("disconnect_selection", "began to disconnect selected sessions").about(selection)
     }
 
     pub fn by(mut self, operator: &str) -> Self {
@@ -100,6 +106,12 @@ impl OperatorAction {
         Some(match operation {
             ClusterOperation::Drain { node } => on("drain", "drained", node),
             ClusterOperation::Undrain { node } => on("undrain", "undrained", node),
+            ClusterOperation::BeginMaintenance { node } => {
+                on("begin_maintenance", "began the maintenance of", node)
+            }
+            ClusterOperation::EndMaintenance { node } => {
+                on("end_maintenance", "ended the maintenance of", node)
+            }
             ClusterOperation::Add { node } => on("add", "added", node),
             ClusterOperation::Remove { node } => on("remove", "removed", node),
             ClusterOperation::Rebalance => Self::new("rebalance", "rebalanced the tunnel groups"),

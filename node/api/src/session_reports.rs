@@ -204,6 +204,10 @@ pub struct SessionInfo {
     /// For a switched session, the name of the `[[forward]]` and the address of the next LNS, such as `shops at
     /// 192.0.2.7:1701`. Empty if the session terminates here.
     pub onward: String,
+    /// Why a `[[forward]]` with a share or pinned users has or has not switched the session, or why the next login will be
+    /// placed elsewhere.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub placement: String,
     /// The LAC's Host Name AVP, with unprintable bytes escaped.
     pub lac: String,
     /// IP address and port of the LAC.

@@ -54,10 +54,11 @@ impl SessionSelection {
 impl fmt::Display for SessionSelection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fields = serde_json::to_value(self).expect("a selection serializes");
-        let parts = fields.as_object().into_iter().flatten().filter_map(|(name, value)| match value.as_str() {
-            Some(text) => Some(format!("{name} {text}")),
-            None => (*value == true).then(|| name.clone()),
-        });
+        let parts =
+            fields.as_object().into_iter().flatten().filter_map(|(name, value)| match value.as_str() {
+                Some(text) => Some(format!("{name} {text}")),
+                None => (*value == true).then(|| name.clone()),
+            });
         f.write_str(&holdfast_telemetry::names::printable(&Vec::from_iter(parts).join(", ")))
     }
 }

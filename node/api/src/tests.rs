@@ -63,8 +63,10 @@ impl ApiBackend for FakeBackend {
             Request::Sessions { user } => {
                 return Ok(Answer::page(sessions(user.as_deref(), after), Reply::Session));
             }
-            Request::Disconnect { id: TunnelOrSessionId::Tunnel(_) } => Reply::Disconnected { sessions: 2 },
-            Request::Disconnect { id } => {
+            Request::Disconnect { id: TunnelOrSessionId::Tunnel(_), .. } => {
+                Reply::Disconnected { sessions: 2 }
+            }
+            Request::Disconnect { id, .. } => {
                 return Err(ApiError::new(ErrorCode::NotFound, format!("there is no session {id}")));
             }
             Request::Shutdown { .. } => Reply::ShuttingDown { sessions: SESSIONS.into() },
@@ -152,9 +154,9 @@ fn one_connection_carries_several_requests() {
     assert_matches!(&status[..], [Reply::Status(report)] if !report.counters.is_empty());
     let reload = replies(&mut client, Request::Reload).expect("answered");
     assert_matches!(&reload[..], [Reply::Reloaded(report)] if report.applied == ["user a: added"]);
-    let tunnel = Request::Disconnect { id: "256".parse().unwrap() };
+    let tunnel = Request::Disconnect { id: "256".parse().unwrap(), acct_session_id: None };
     assert_eq!(replies(&mut client, tunnel).expect("answered"), [Reply::Disconnected { sessions: 2 }]);
-    let session = Request::Disconnect { id: "256/1".parse().unwrap() };
+    let session = Request::Disconnect { id: "256/1".parse().unwrap(), acct_session_id: None };
     let error = replies(&mut client, session).expect_err("not there");
     assert_eq!(error.to_string(), "there is no session 256/1");
     let error = replies(&mut client, Request::Tunnels).expect_err("still starting");

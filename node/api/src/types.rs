@@ -62,6 +62,8 @@ pub enum Request {
         #[serde(default)]
         user: Option<String>,
     },
+    /// Lists some of the online sessions. Answered by one [`Reply::Session`] per session.
+    Select { selection: crate::SessionSelection },
     /// Searches the current sessions. Answered by one [`Reply::Session`] per match.
     Find {
         /// A full or partial user name, a calling number, an address, a network, a LAC, or the IDs of one session.
@@ -120,6 +122,9 @@ pub enum Request {
     Disconnect {
         /// A tunnel with all its sessions, or one session.
         id: TunnelOrSessionId,
+        /// If set, only the session with this ID is meant, because another one may have taken its place.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        acct_session_id: Option<String>,
     },
     /// Stops the daemon. Answered by [`Reply::ShuttingDown`], after which the process exits. If Stops are
     /// left after a disconnect, a [`Reply::Error`] comes just before the exit.
@@ -403,7 +408,10 @@ mod tests {
             (Request::Status { counters: true }, r#"{"version":1,"request":"status","counters":true}"#),
             (Request::Tunnels, r#"{"version":1,"request":"tunnels"}"#),
             (Request::Sessions { user: None }, r#"{"version":1,"request":"sessions","user":null}"#),
-            (Request::Disconnect { id: target }, r#"{"version":1,"request":"disconnect","id":"4711/23"}"#),
+            (
+                Request::Disconnect { id: target, acct_session_id: None },
+                r#"{"version":1,"request":"disconnect","id":"4711/23"}"#,
+            ),
             (
                 Request::Shutdown { disconnect: true },
                 r#"{"version":1,"request":"shutdown","disconnect":true}"#,

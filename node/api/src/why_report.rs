@@ -128,6 +128,8 @@ pub struct Diagnosis {
     pub ipsec_to_next_lns: Option<super::TunnelIpsec>,
     /// True if the session is online with IPv6 only, although it has an IPv4 address.
     pub is_ipcp_down: bool,
+    /// True if the CPE has asked for multilink PPP since the session's last restart or failover.
+    pub wants_multilink: bool,
     /// What the CPE has asked for in IPv6, what it is offered, and what was withheld.
     pub ipv6: super::Ipv6Diagnosis,
     /// Names of the session's filters that have a captive portal.

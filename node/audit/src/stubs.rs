@@ -27,13 +27,19 @@ pub(crate) enum Section {
 pub(crate) struct Missing {
     pub section: Section,
     pub name: String,
-    /// The keys to fill in, as lines.
+    /// The keys to fill in.
     keys: &'static [&'static str],
 }
 
-/// For each missing section, its keys to fill in and its VRF.
+/// The missing sections by their names.
 #[derive(Debug, Default)]
-pub(crate) struct Stubs(BTreeMap<(Section, String), (BTreeSet<&'static str>, Option<String>)>);
+pub(crate) struct Stubs(BTreeMap<(Section, String), Stub>);
+
+#[derive(Debug)]
+struct Stub {
+    keys: BTreeSet<&'static str>,
+    vrf: Option<String>,
+}
 
 impl Missing {
     pub(crate) fn of(finding: &AttributeResult<'_>, config: &Config) -> Option<Self> {
@@ -93,14 +99,14 @@ impl Stubs {
         let vrf = vrf.filter(|_| missing.section == Section::Pool).map(str::to_owned);
         self.0
             .entry((missing.section, missing.name))
-            .or_insert((BTreeSet::new(), vrf))
-            .0
+            .or_insert(Stub { keys: BTreeSet::new(), vrf })
+            .keys
             .extend(missing.keys);
     }
 
     pub(crate) fn to_toml(&self) -> String {
         let mut text = String::new();
-        for ((section, name), (keys, vrf)) in &self.0 {
+        for ((section, name), Stub { keys, vrf }) in &self.0 {
             // Wherever a filter can be named, a policy can be too.
             if *section == Section::Filter && self.0.contains_key(&(Section::Policy, name.clone())) {
                 continue;

@@ -86,6 +86,11 @@ fn each_kind_of_reply_gets_its_verdict_and_cause() {
         (&command("ip nat inside"), Changed, "ip nat"),
         (&command("ip tcp adjust-mss 536"), Changed, "at least 1280"),
         ("Framed-IPv6-Pool = six", Changed, "no [[pool]] \"six\""),
+        (
+            "Framed-IP-Address = 0.0.0.0, Framed-IPv6-Prefix = 2001:db8::/64, Framed-Route = 10.7.0.0/24",
+            Changed,
+            "withheld: the session has no IPv4",
+        ),
         ("Framed-IP-Address = 100.64.0.9", Changed, "inside a pool"),
         ("Filter-Id = silver", Rejected, "no [[filter]] \"silver\""),
         ("Framed-Pool = offices", Rejected, "no [[pool]] \"offices\""),

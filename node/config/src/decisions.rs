@@ -2,7 +2,7 @@
 
 mod aggregate_selection;
 mod foreign_groups;
-mod forward_selection;
+pub(crate) mod forward_selection;
 mod ipsec_requirements;
 mod lac_selection;
 mod netmask_routes;

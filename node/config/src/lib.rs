@@ -35,6 +35,7 @@ mod warnings;
 pub use crate::radius_attributes::AttributeName;
 pub use address_space::AddressSpace;
 pub use check::{CertificateFileError, ends_in_0_or_255, is_host};
+pub use decisions::forward_selection::ShareDecision;
 pub use decisions::vrf_entitlement::{NotEntitled, ServerGroup};
 pub use dev::{DevOptions, DevSetup};
 pub use error::{LoadError, Location, ValidationError};

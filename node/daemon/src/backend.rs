@@ -217,7 +217,7 @@ impl NodeBackend {
 
     /// Returns the session table's two clocks in milliseconds: without and with the time in which the cluster
     /// had no leader. Falls back to the last published times if the table does not respond.
-    async fn table_time(&self) -> (u64, u64) {
+    pub(crate) async fn table_time(&self) -> (u64, u64) {
         let published = self.shared.table.published();
         let result = self.query_table(|table| (table.now_ms(), table.elapsed_ms())).await;
         result.unwrap_or_else(|_| (published.table_ms(), published.elapsed_ms()))
@@ -362,6 +362,16 @@ impl NodeBackend {
         after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
+        let rows = self.session_rows(user, after, limit).await?;
+        Ok(self.page(&rows, limit, self.table_time().await))
+    }
+
+    pub(crate) async fn session_rows(
+        &self,
+        user: Option<&str>,
+        after: Option<TunnelOrSessionId>,
+        limit: usize,
+    ) -> Result<Vec<FoundSession>, ApiError> {
         if after.is_none() {
             self.update_counters().await;
         }
@@ -370,16 +380,14 @@ impl NodeBackend {
             None => self.query_table(move |table| rows_after(table, after, limit)).await.ok(),
             Some(_) => None,
         };
-        let rows = match of_table {
-            Some(rows) => rows,
+        match of_table {
+            Some(rows) => Ok(rows),
             None => {
                 self.table_time().await;
                 why::blocking(move || Ok(page_of(list_sessions(&shared, user.as_deref()), after, limit)))
-                    .await?
+                    .await
             }
-        };
-        let now = self.table_time().await;
-        Ok(self.page(&rows, limit, now))
+        }
     }
 
     /// Returns the sessions that match the search text `query`.

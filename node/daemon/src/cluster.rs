@@ -8,6 +8,7 @@ pub(super) mod first_announcement;
 pub mod frozen_queries;
 pub mod handover;
 pub(crate) mod leader_commands;
+mod maintenance;
 pub mod member_rpc;
 pub(crate) mod pseudowire_failover;
 pub mod rolling_restart;

@@ -54,6 +54,7 @@ pub(crate) async fn render(shared: &NodeHandles, process: &ProcessState, is_read
         );
     }
     cluster_sessions(&mut out, shared);
+    sessions_by_service(&mut out, shared);
     waiting_calls(&mut out, shared);
     unverified_sessions(&mut out, shared);
     ipv6_withheld(&mut out, shared);
@@ -199,6 +200,42 @@ fn waiting_calls(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     }
 }
 
+/// Only configured names become labels, because subscribers choose their realms.
+fn sessions_by_service(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
+    use std::collections::BTreeMap;
+    const OTHER: &str = "(other)";
+    let config = shared.config.load();
+    let of_forwards = config.forwards.iter().flat_map(|forward| &forward.realms);
+    let realms =
+        config.realms.iter().map(|realm| &realm.name).chain(of_forwards).chain(&config.login.default_realm);
+    let zeros = |names: Vec<String>| {
+        BTreeMap::from_iter(names.into_iter().chain([OTHER.to_owned()]).map(|name| (name, 0)))
+    };
+    let mut realms = zeros(realms.map(|name| name.to_lowercase()).collect());
+    let mut policies = zeros(config.policies.iter().map(|policy| policy.name.clone()).collect());
+    let add = |counts: &mut BTreeMap<String, u64>, name: Option<&str>, count| {
+        let name = name.filter(|name| counts.contains_key(*name)).unwrap_or(OTHER);
+        *counts.get_mut(name).expect("it is listed") += count;
+    };
+    shared.directory.services().for_each(|policy, realm, count| {
+        // Of two policies, that of the download names the product.
+        let policy =
+            holdfast_aaa::policy::stored_names(policy).filter(|name| policies.contains_key(*name)).last();
+        add(&mut policies, policy, count);
+        let realm = realm.or(config.login.default_realm.as_deref().map(str::as_bytes));
+        add(&mut realms, realm.map(|it| String::from_utf8_lossy(it).to_lowercase()).as_deref(), count);
+    });
+    for (name, count) in policies {
+        let help = "Online sessions in the cluster with this configured policy, or else with `(other)`.";
+        out.gauge("policy_sessions", help, &[("name", &*name)], count);
+    }
+    for (name, count) in realms {
+        let help =
+            "Online sessions in the cluster in a realm that the configuration names, or else in `(other)`.";
+        out.gauge("realm_sessions", help, &[("name", &*name)], count);
+    }
+}
+
 fn unverified_sessions(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     for (name, count) in ["outage", "rejected"].into_iter().zip(shared.directory.unverified().counts()) {
         let help = "Unverified sessions in the cluster, from an outage of RADIUS or from rejected logins.";
@@ -280,6 +317,16 @@ fn members(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
         let is_up = member.id == config.node.id || members.is_alive(member.id);
         let help = "1 if the member responds to this node.";
         out.gauge("member_up", help, &[("member", id.as_str())], u8::from(is_up));
+    }
+    for member in &config.members {
+        let (help, is_out) =
+            ("1 if the member is in maintenance.", shared.table.published().is_in_maintenance(member.id));
+        out.gauge(
+            "member_maintenance",
+            help,
+            &[("member", member.id.to_string().as_str())],
+            u8::from(is_out),
+        );
     }
     for member in &config.members {
         let differences = members.agreements().differences(member.id);

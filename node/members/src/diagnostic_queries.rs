@@ -81,6 +81,8 @@ pub struct SessionDiagnostics {
     /// See [`holdfast_api::Ipv6Diagnosis`].
     #[prost(string, repeated, tag = "22")]
     pub asked_for: Vec<String>,
+    #[prost(bool, tag = "27")]
+    pub wants_multilink: bool,
     #[prost(string, tag = "23")]
     pub dhcpv6: String,
     #[prost(uint32, optional, tag = "24")]

@@ -55,6 +55,17 @@ pub(crate) enum ClusterCommand {
     Drain(MemberCommandArgs),
     /// Move a share of the tunnels back to a drained or restarted node
     Undrain(MemberCommandArgs),
+    /// Take a node out of service, until this command is run with --end
+    ///
+    /// The node's tunnels move to the other nodes and its routes are withdrawn, without a loss. It keeps its vote, and
+    /// stays in maintenance through reboots. The command refuses unless the other nodes are a quorum and can serve.
+    Maintenance {
+        #[command(flatten)]
+        member: MemberCommandArgs,
+        /// Put the node back into service, with its share of the tunnels
+        #[arg(long)]
+        end: bool,
+    },
     /// Add a node to the cluster
     ///
     /// The node needs a [[member]] section in the configuration file of every member, and must be running
@@ -126,11 +137,20 @@ pub(crate) struct NodeRequestArgs {
 /// The arguments of a command that applies to one member.
 #[derive(Debug, Args)]
 pub(crate) struct MemberCommandArgs {
-    /// Node ID
+    /// The node's ID, or the name in its [[member]] section
     #[arg(value_name = "NODE")]
-    id: NodeId,
+    member: String,
     #[command(flatten)]
     asked: NodeRequestArgs,
+}
+
+impl MemberCommandArgs {
+    fn with(
+        self,
+        operation: fn(NodeId) -> ClusterOperation,
+    ) -> Result<(ClusterOperation, NodeRequestArgs), CliError> {
+        Ok((operation(status_and_changes::member_id(&self.asked.node, &self.member)?), self.asked))
+    }
 }
 
 /// The arguments of `holdfast cluster revoke`.
@@ -168,18 +188,16 @@ pub(super) fn run(command: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Finalize(node_args) => return finalize::finalize(&node_args.node, node_args.json),
         ClusterCommand::Revoke(args) => return revoke(args),
         ClusterCommand::Status { node, format } => return status_and_changes::status(&node, format),
-        ClusterCommand::Drain(MemberCommandArgs { id, asked: node_args }) => {
-            (ClusterOperation::Drain { node: id }, node_args)
+        ClusterCommand::Drain(args) => args.with(|node| ClusterOperation::Drain { node })?,
+        ClusterCommand::Undrain(args) => args.with(|node| ClusterOperation::Undrain { node })?,
+        ClusterCommand::Maintenance { member, end: false } => {
+            member.with(|node| ClusterOperation::BeginMaintenance { node })?
         }
-        ClusterCommand::Undrain(MemberCommandArgs { id, asked: node_args }) => {
-            (ClusterOperation::Undrain { node: id }, node_args)
+        ClusterCommand::Maintenance { member, end: true } => {
+            member.with(|node| ClusterOperation::EndMaintenance { node })?
         }
-        ClusterCommand::Add(MemberCommandArgs { id, asked: node_args }) => {
-            (ClusterOperation::Add { node: id }, node_args)
-        }
-        ClusterCommand::Remove(MemberCommandArgs { id, asked: node_args }) => {
-            (ClusterOperation::Remove { node: id }, node_args)
-        }
+        ClusterCommand::Add(args) => args.with(|node| ClusterOperation::Add { node })?,
+        ClusterCommand::Remove(args) => args.with(|node| ClusterOperation::Remove { node })?,
         ClusterCommand::Rebalance(node_args) => (ClusterOperation::Rebalance, node_args),
     };
     status_and_changes::send_command(&node_args.node, operation, node_args.json)

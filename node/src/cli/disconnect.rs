@@ -1,17 +1,64 @@
-//! `holdfast disconnect`: ends a session, a tunnel, or all sessions of a user or a LAC.
+//! `holdfast disconnect`: ends a session, a tunnel, all sessions of a user or a LAC, or selected sessions.
 
+use clap::Args;
 use holdfast_api::frontend::human;
-use holdfast_api::frontend::paced_bulk_disconnect::{self, DisconnectRate, LacTunnelsAndSessions, Progress};
-use holdfast_api::{ApiError, ClientError, ErrorCode, Reply, Request, TunnelOrSessionId};
+use holdfast_api::frontend::paced_bulk_disconnect::{self, BulkDisconnect, DisconnectRate, Progress, Scope};
+use holdfast_api::{ApiError, ClientError, ErrorCode, Reply, Request, SessionSelection, TunnelOrSessionId};
 use holdfast_telemetry::names;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::output::list::ListFormat;
 use super::request::{request_reply, unexpected_reply};
-use super::{CliError, NodeArgs, output, socket_selection};
+use super::{CliError, NodeArgs, name_argument, output, socket_selection};
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("single").args(["id", "user"]).conflicts_with_all(["lac", "selection", "rate", "dry_run"]))]
+pub(super) struct DisconnectArgs {
+    /// Session (TUNNEL/SESSION) or tunnel (TUNNEL), as listed by `holdfast sessions` and `holdfast
+    /// tunnels`
+    id: Option<TunnelOrSessionId>,
+    /// Disconnect all sessions of this LAC one by one, then close its tunnels
+    ///
+    /// NAME is the LAC's host name, its address, or the name of a [[lac]] section.
+    #[arg(long, value_name = "NAME", value_parser = name_argument(), conflicts_with = "selection")]
+    lac: Option<String>,
+    /// Disconnect all sessions of this user
+    #[arg(long, value_name = "NAME", value_parser = name_argument())]
+    user: Option<String>,
+    #[command(flatten)]
+    selection: SessionSelection,
+    /// With --lac or a selection, disconnect sessions at this rate, such as 600/min or 5000/h; at most 50/s
+    #[arg(long, value_name = "RATE", default_value = "20/s")]
+    rate: DisconnectRate,
+    /// With --lac or a selection, only list the sessions
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    node: NodeArgs,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(args: DisconnectArgs) -> Result<(), CliError> {
+    let DisconnectArgs { id, lac, user, selection, rate, dry_run, node, json } = args;
+    let scope = match (id, user, lac) {
+        (Some(id), ..) => return one(&node, id, json),
+        (_, Some(user), _) => return of_user(&node, user, json),
+        (.., Some(lac)) => Scope::Lac(lac),
+        _ if selection.is_empty() => {
+            return Err(CliError::Usage(
+                "name a session or a tunnel, or give --user, --lac or a selector such as --pool".to_owned(),
+            ));
+        }
+        _ => Scope::Selection(selection.into()),
+    };
+    if dry_run { preview(&node, scope, rate, json) } else { paced(&node, scope, rate, json) }
+}
 
 /// Ends all sessions of a user.
-pub(super) fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
+fn of_user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
     let mut client = socket_selection::connect(node)?;
     let ended = runtime()?.block_on(paced_bulk_disconnect::user(&mut client, &user)).map_err(failure)?;
     let user = names::printable(&user);
@@ -24,19 +71,41 @@ pub(super) fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliE
     }
 }
 
-/// Disconnects the sessions of the LAC that matches `name`, at the given rate.
-pub(super) fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool) -> Result<(), CliError> {
-    let (mut client, runtime) = (socket_selection::connect(node)?, runtime()?);
-    let selection = runtime.block_on(LacTunnelsAndSessions::of_lac(&mut client, name)).map_err(failure)?;
-    let print = |text: String| if json { Ok(()) } else { output::print(text) };
-    let total = selection.sessions.len() as u64;
-    print(format!(
-        "{}: {} in {}; disconnecting them at {rate} takes {}. Press Ctrl-C to stop.",
+fn preview(node: &NodeArgs, scope: Scope, rate: DisconnectRate, json: bool) -> Result<(), CliError> {
+    let (mut list, mut printed) =
+        (super::sessions::printer(ListFormat { json, csv: false }).without_count(), Ok(()));
+    let show = |info| printed = std::mem::replace(&mut printed, Ok(())).and_then(|()| list.row(&info));
+    let selection = runtime()?
+        .block_on(BulkDisconnect::of(&mut socket_selection::connect(node)?, scope, show))
+        .map_err(failure)?;
+    printed.and_then(|()| list.finish())?;
+    if json {
+        Ok(())
+    } else {
+        output::print(format_args!("{} Nothing was disconnected.", plan(&selection, rate)))
+    }
+}
+
+fn plan(selection: &BulkDisconnect, rate: DisconnectRate) -> String {
+    let tunnels = match selection.scope {
+        Scope::Lac(_) => format!(" in {}", human::count(selection.tunnels.len() as u64, "tunnel")),
+        Scope::Selection(_) => String::new(),
+    };
+    format!(
+        "{}: {}{tunnels}; disconnecting them at {rate} takes {}.",
         selection.what,
-        human::count(total, "session"),
-        human::count(selection.tunnels.len() as u64, "tunnel"),
+        human::count(selection.sessions.len() as u64, "session"),
         human::duration(rate.turn(selection.sessions.len()).as_secs())
-    ))?;
+    )
+}
+
+/// Disconnects the sessions at the given rate.
+fn paced(node: &NodeArgs, scope: Scope, rate: DisconnectRate, json: bool) -> Result<(), CliError> {
+    let (mut client, runtime) = (socket_selection::connect(node)?, runtime()?);
+    let selection = runtime.block_on(BulkDisconnect::of(&mut client, scope, drop)).map_err(failure)?;
+    let print = |text: String| if json { Ok(()) } else { output::print(text) };
+    let (total, scope) = (selection.sessions.len() as u64, &selection.scope);
+    print(format!("{} Press Ctrl-C to stop.", plan(&selection, rate)))?;
     let interrupt = runtime.block_on(async { signal(SignalKind::interrupt()) });
     let mut interrupt = interrupt.map_err(signal_handler_error)?;
     let (output_closed, mut has_warned) = (tokio::sync::Notify::new(), false);
@@ -51,7 +120,7 @@ pub(super) fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool)
             output_closed.notify_one();
         }
         if progress.returned > 0 && !std::mem::replace(&mut has_warned, true) {
-            output::print_stderr(format_args!("holdfast: {}", reconnect_warning(progress.returned)));
+            output::print_stderr(format_args!("holdfast: {}", reconnect_warning(scope, progress.returned)));
         }
     };
     let outcome = runtime.block_on(selection.disconnect(&mut client, rate, stop, show));
@@ -59,10 +128,14 @@ pub(super) fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool)
     if json {
         output::print_json(&outcome)?;
     }
-    report(&outcome, &print)
+    report(scope, &outcome, &print)
 }
 
-fn report(outcome: &Progress, print: &impl Fn(String) -> Result<(), CliError>) -> Result<(), CliError> {
+fn report(
+    scope: &Scope,
+    outcome: &Progress,
+    print: &impl Fn(String) -> Result<(), CliError>,
+) -> Result<(), CliError> {
     let Progress { sessions, tunnels, left, returned } = outcome;
     let ended = human::count(*sessions, "session");
     if *left > 0 {
@@ -71,16 +144,22 @@ fn report(outcome: &Progress, print: &impl Fn(String) -> Result<(), CliError>) -
             "interrupted: {ended} disconnected, {left} left; the tunnels stay open"
         )));
     }
-    print(format!("{ended} disconnected, {} closed", human::count(*tunnels, "tunnel")))?;
+    print(match scope {
+        Scope::Lac(_) => format!("{ended} disconnected, {} closed", human::count(*tunnels, "tunnel")),
+        Scope::Selection(_) => format!("{ended} disconnected"),
+    })?;
     if *returned > 0 {
-        output::print_stderr(format_args!("holdfast: {}", reconnect_warning(*returned)));
+        output::print_stderr(format_args!("holdfast: {}", reconnect_warning(scope, *returned)));
     }
     Ok(())
 }
 
 /// Returns the warning that disconnected subscribers have reconnected to this LNS.
-fn reconnect_warning(returned: u64) -> String {
+fn reconnect_warning(scope: &Scope, returned: u64) -> String {
     let lines = human::count(returned, "subscriber");
+    if matches!(scope, Scope::Selection(_)) {
+        return format!("{lines} logged in meanwhile, and met the selection; they stay online");
+    }
     format!(
         "{lines} reconnected because the LAC still sends calls to this LNS; to move subscribers to another \
          LNS, ask the carrier to prefer that LNS, or set allowed = false in a [[lac]] section for this \
@@ -103,9 +182,10 @@ fn failure(error: ApiError) -> CliError {
     }
 }
 
-/// `holdfast disconnect`
-pub(super) fn disconnect(node: &NodeArgs, id: TunnelOrSessionId, json: bool) -> Result<(), CliError> {
-    let Reply::Disconnected { sessions } = request_reply(node, Request::Disconnect { id })? else {
+fn one(node: &NodeArgs, id: TunnelOrSessionId, json: bool) -> Result<(), CliError> {
+    let Reply::Disconnected { sessions } =
+        request_reply(node, Request::Disconnect { id, acct_session_id: None })?
+    else {
         return Err(unexpected_reply());
     };
     match (json, id) {

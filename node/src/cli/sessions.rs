@@ -4,7 +4,7 @@ use clap::Args;
 use holdfast_api::frontend::human;
 use holdfast_api::frontend::human::{dash, or_dash};
 use holdfast_api::frontend::top_sessions::{Order, TopSessionsCollector};
-use holdfast_api::{Reply, Request, SessionInfo};
+use holdfast_api::{Reply, Request, SessionInfo, SessionSelection};
 
 use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
@@ -19,14 +19,16 @@ pub(super) use details::show;
 #[derive(Debug, Args)]
 pub(crate) struct SessionListArgs {
     /// List only the sessions of this user
-    #[arg(long, value_name = "NAME", conflicts_with = "find", value_parser = name_argument())]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["find", "selection"], value_parser = name_argument())]
     user: Option<String>,
     /// List only the sessions that match this search text
     ///
     /// WHO is a user name or part of it, a calling number, a circuit ID, a remote ID, an address, a network
     /// or a LAC.
-    #[arg(long, value_name = "WHO", value_parser = name_argument())]
+    #[arg(long, value_name = "WHO", conflicts_with = "selection", value_parser = name_argument())]
     find: Option<String>,
+    #[command(flatten)]
+    selection: SessionSelection,
     /// Sort by this value, highest first, and list only the top sessions
     #[arg(long, value_enum, value_name = "KEY")]
     sort: Option<Order>,
@@ -39,12 +41,17 @@ pub(crate) struct SessionListArgs {
 pub(super) fn sessions(node: &NodeArgs, which: SessionListArgs, format: ListFormat) -> Result<(), CliError> {
     let request = match which.find {
         Some(query) => Request::Find { who: query },
-        None => Request::Sessions { user: which.user },
+        None if which.selection.is_empty() => Request::Sessions { user: which.user },
+        None => Request::Select { selection: which.selection },
     };
     match which.sort {
-        None => request::list(node, request, ListPrinter::new(format, "session", columns(), row), session),
+        None => request::list(node, request, printer(format), session),
         Some(order) => print_sorted(node, request, order, which.top.unwrap_or(20), format),
     }
+}
+
+pub(super) fn printer(format: ListFormat) -> ListPrinter<SessionInfo, 14> {
+    ListPrinter::new(format, "session", columns(), row)
 }
 
 fn print_sorted(
@@ -59,7 +66,7 @@ fn print_sorted(
         ranking.add(session(reply).ok_or_else(request::unexpected_reply)?);
         Ok(())
     })?;
-    ListPrinter::new(format, "session", columns(), row).without_count().all(&ranking.finish())
+    printer(format).without_count().all(&ranking.finish())
 }
 
 fn session(reply: Reply) -> Option<SessionInfo> {

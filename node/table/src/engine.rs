@@ -309,6 +309,9 @@ impl TableEngine {
         self.published.committed.store(self.replica.commit_index(), Relaxed);
         self.published.version.store(self.replica.table().version(), Relaxed);
         self.published.is_recovered.store(self.replica.table().recovery_id() != 0, Relaxed);
+        if **self.published.maintenance.load() != *self.replica.table().maintenance() {
+            self.published.maintenance.store(self.replica.table().maintenance().clone().into());
+        }
         self.published.set_time(self.replica.table());
         let uncounted =
             self.replica.messages_dropped().saturating_sub(self.metrics.get(Counter::RaftDropped));

@@ -9,6 +9,7 @@ pub(crate) mod pending_stops;
 pub mod pseudowires;
 pub mod quotas;
 pub mod search_fields;
+pub mod service_counts;
 pub mod session_counts;
 pub(super) mod tunnel_ids;
 pub(crate) mod undecodable;

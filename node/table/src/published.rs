@@ -1,11 +1,13 @@
 //! The values that the table thread publishes in atomics, so that any thread can read them without a query:
 //! the owner of each tunnel group, the leader, and the table time (the table's replicated clock).
 
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use holdfast_api::support::{SessionDropSamples, Tracer};
 use holdfast_api::{TableFailure, TableStatus};
 use holdfast_cluster::table::Ownership;
@@ -32,6 +34,7 @@ pub struct PublishedTableState {
     pub(crate) leader: AtomicU64,
     pub(crate) version: AtomicU32,
     pub(crate) is_recovered: AtomicBool,
+    pub(crate) maintenance: ArcSwap<BTreeSet<NodeId>>,
     pub(crate) is_leader: AtomicBool,
     pub(crate) waiting: AtomicUsize,
     /// See [`crate::TableHandle::entry_capacity`].
@@ -68,6 +71,7 @@ impl PublishedTableState {
     pub(crate) fn new(me: NodeId) -> Self {
         Self {
             me,
+            maintenance: ArcSwap::default(),
             table_ms: AtomicU64::new(0),
             elapsed_ms: AtomicU64::new(0),
             reserve_in_use: AtomicBool::new(false),
@@ -175,6 +179,15 @@ impl PublishedTableState {
     /// Whether the table comes from a promotion or recovery, and so may lack changes that were committed before.
     pub fn is_recovered(&self) -> bool {
         self.is_recovered.load(Relaxed)
+    }
+
+    /// The nodes that are in maintenance.
+    pub fn maintenance(&self) -> std::sync::Arc<BTreeSet<NodeId>> {
+        self.maintenance.load_full()
+    }
+
+    pub fn is_in_maintenance(&self, node: NodeId) -> bool {
+        self.maintenance.load().contains(&node)
     }
 
     /// Returns the table version, which all members support.

@@ -8,6 +8,7 @@ mod accounting_identity;
 mod address_conflicts;
 mod addresses;
 mod aggregate;
+mod audit;
 mod changes;
 mod coa;
 mod fixture;

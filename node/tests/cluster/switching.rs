@@ -18,6 +18,7 @@ use crate::test_lac::connect_lac;
 
 pub(crate) mod mocks;
 pub(crate) mod next_lns;
+mod share;
 
 /// The address pool of the next LNS.
 const NEXT_POOL: &str = "100.66.0.0/24";

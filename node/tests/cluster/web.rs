@@ -14,6 +14,7 @@ mod outages;
 mod proxy;
 mod schema;
 mod security;
+mod selection;
 mod shutdown;
 mod states;
 mod timeline;

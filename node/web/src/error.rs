@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use axum::extract::{self, FromRequest, FromRequestParts, Request};
+use axum::http::Uri;
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
@@ -102,6 +103,20 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
         let query = extract::Query::try_from_uri(&parts.uri).map_err(invalid)?;
         Ok(Self(query.0))
     }
+}
+
+/// Reads the parameters with these `names` into one type, and all others into another. Serde cannot flatten a query.
+pub(crate) fn split_query<A: DeserializeOwned, B: DeserializeOwned>(
+    uri: &Uri,
+    names: &[&str],
+) -> Result<(A, B)> {
+    fn read<T: DeserializeOwned>(fields: &[&str]) -> Result<T> {
+        let uri = format!("/?{}", fields.join("&")).parse().expect("it is a part of a URI");
+        Ok(extract::Query::try_from_uri(&uri).map_err(invalid)?.0)
+    }
+    let is_named = |field: &&str| field.split('=').next().is_some_and(|name| names.contains(&name));
+    let (named, others): (Vec<_>, Vec<_>) = uri.query().unwrap_or_default().split('&').partition(is_named);
+    Ok((read(&named)?, read(&others)?))
 }
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {

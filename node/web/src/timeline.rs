@@ -40,7 +40,8 @@ impl WebState {
     }
 
     pub(crate) async fn disconnect(&self, audit: &AuditRecord, id: TunnelOrSessionId) -> Result<u64> {
-        self.recorded(audit, Request::Disconnect { id }, self.backend().disconnect(id)).await
+        self.recorded(audit, Request::Disconnect { id, acct_session_id: None }, self.backend().disconnect(id))
+            .await
     }
 
     pub(crate) async fn dismiss(

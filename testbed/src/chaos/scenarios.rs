@@ -162,6 +162,12 @@ pub(crate) const ALL: &[Scenario] = &[
         play: restart::drain,
     },
     Scenario {
+        name: "maintenance",
+        about: "a node in maintenance gets no traffic, also after it was killed and started again",
+        needs: LabRequirement::Cluster,
+        play: restart::maintenance,
+    },
+    Scenario {
         name: "power",
         about: "kill -9 all nodes at once and restart them within 15 s",
         needs: LabRequirement::Anything,

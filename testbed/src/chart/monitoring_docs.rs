@@ -26,7 +26,7 @@ const LABELS: &[(&[&str], &str)] = &[
     (&["lac_", "sessions", "tunnels"], "lac"),
     (&["limit"], "limit, unit"),
     (&["member_"], "member"),
-    (&["policy_"], "name"),
+    (&["policy_", "realm_"], "name"),
     (&["pool_prefixes"], "pool, use"),
     (&["pool_"], "pool"),
     (&["problem"], "code"),

@@ -6,6 +6,7 @@ mod delivery;
 mod fixture;
 mod identity;
 mod late_updates;
+mod share;
 mod subscribers;
 mod unverified;
 
@@ -35,6 +36,7 @@ const LONG_TESTS: &[&[Test]] = &[
     delivery::LONG_TESTS,
     identity::LONG_TESTS,
     late_updates::LONG_TESTS,
+    share::LONG_TESTS,
     unverified::LONG_TESTS,
 ];
 

@@ -1,5 +1,5 @@
-//! Ends all sessions of a user, or the sessions of one LAC and then its tunnels. For a LAC the rate is
-//! limited, so that the reconnecting subscribers do not overload the LNS that takes them over.
+//! Ends all sessions of a user, selected sessions, or the sessions of one LAC and then its tunnels. Except for a user,
+//! the rate is limited, so that the reconnecting subscribers do not overload the LNS that takes them over.
 //!
 //! Sessions are listed and disconnected one at a time, with ordinary requests. This therefore works on any
 //! node, and interrupting it leaves nothing half done.
@@ -11,7 +11,7 @@ use std::pin::{Pin, pin};
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::{ApiError, ErrorCode, SessionInfo, TunnelInfo, TunnelOrSessionId};
+use crate::{ApiError, ErrorCode, Request, SessionInfo, SessionSelection, TunnelInfo, TunnelOrSessionId};
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::names;
 use serde::Serialize;
@@ -81,7 +81,7 @@ impl DisconnectRate {
 /// Identifies a session by its L2TP IDs and its accounting ID, which is never reused.
 type ListedSession = (TunnelOrSessionId, String);
 
-/// How far the disconnection of a LAC has come.
+/// How far a paced disconnection has come.
 #[derive(Clone, Copy, Debug, Default, Serialize, ToSchema)]
 pub struct Progress {
     /// Sessions that were disconnected.
@@ -90,15 +90,23 @@ pub struct Progress {
     pub tunnels: u64,
     /// Sessions that have not had their turn.
     pub left: u64,
-    /// Sessions that have connected through this LAC meanwhile.
+    /// Sessions that have connected meanwhile, through this LAC or as part of the selection.
     pub returned: u64,
 }
 
-/// A snapshot of the sessions and tunnels of a LAC.
+/// What an operator wants to disconnect.
+#[derive(Clone, Debug)]
+pub enum Scope {
+    /// The host name or address of a LAC, or the name of a `[[lac]]`.
+    Lac(String),
+    Selection(Box<SessionSelection>),
+}
+
+/// A snapshot of the sessions and tunnels to disconnect.
 #[derive(Debug)]
-pub struct LacTunnelsAndSessions {
-    name: String,
-    /// Describes how the name was interpreted: as a host name, an address or a LAC profile.
+pub struct BulkDisconnect {
+    pub scope: Scope,
+    /// Describes how the scope was interpreted.
     pub what: String,
     pub tunnels: BTreeSet<TunnelId>,
     pub sessions: BTreeSet<ListedSession>,
@@ -108,19 +116,47 @@ pub struct LacTunnelsAndSessions {
 pub async fn user(node: &mut impl NodeApi, user: &str) -> Result<u64, ApiError> {
     let (mut ids, mut ended) = (Vec::new(), 0);
     let take = |info: SessionInfo| ids.extend(TunnelOrSessionId::session(info.tunnel_id, info.session_id));
-    node.each_session(Some(user), take).await?;
+    node.each_session(Request::Sessions { user: Some(user.to_owned()) }, take).await?;
     for id in ids {
-        ended += u64::from(end(node, id).await?);
+        ended += u64::from(end(node, id, None).await?);
     }
     Ok(ended)
 }
 
-impl LacTunnelsAndSessions {
-    /// Lists the tunnels and sessions of a LAC. `name` is its host name or address, or the name of a
-    /// `[[lac]]`.
-    pub async fn of_lac(node: &mut impl NodeApi, name: &str) -> Result<Self, ApiError> {
-        let (tunnels, what) = select_tunnels(name, established(node).await?)?;
-        Ok(Self { name: name.to_owned(), what, sessions: sessions(node, &tunnels).await?, tunnels })
+impl BulkDisconnect {
+    /// Lists the tunnels and sessions, and calls `show` with each session.
+    pub async fn of(
+        node: &mut impl NodeApi,
+        scope: Scope,
+        mut show: impl FnMut(SessionInfo),
+    ) -> Result<Self, ApiError> {
+        let (request, (tunnels, what)) = match &scope {
+            Scope::Lac(name) => {
+                (Request::Sessions { user: None }, select_tunnels(name, established(node).await?)?)
+            }
+            Scope::Selection(selection) if selection.is_empty() => {
+                return Err(ApiError::new(
+                    ErrorCode::BadRequest,
+                    "the selection is empty; give at least one condition",
+                ));
+            }
+            Scope::Selection(selection) => (
+                Request::Select { selection: (**selection).clone() },
+                (BTreeSet::new(), selection.to_string()),
+            ),
+        };
+        let mut sessions = BTreeSet::new();
+        let take = |info: SessionInfo| {
+            let id = TunnelOrSessionId::session(info.tunnel_id, info.session_id);
+            if let Some(id) =
+                id.filter(|id| matches!(scope, Scope::Selection(_)) || tunnels.contains(&tunnel_of(*id)))
+            {
+                sessions.insert((id, info.acct_session_id.clone()));
+                show(info);
+            }
+        };
+        node.each_session(request, take).await?;
+        Ok(Self { scope, what, tunnels, sessions })
     }
 
     /// Disconnects the sessions at `rate`, then closes the tunnels that have no new sessions. Returns early
@@ -134,7 +170,8 @@ impl LacTunnelsAndSessions {
     ) -> Result<Progress, ApiError> {
         let (mut start, mut reported, mut stop) = (Instant::now(), Instant::now(), pin!(stop));
         let mut progress = Progress { left: self.sessions.len() as u64, ..Progress::default() };
-        for (number, (target, _)) in self.sessions.iter().enumerate() {
+        let mut reports = 0_u32;
+        for (number, (target, listed)) in self.sessions.iter().enumerate() {
             let late = start.elapsed().saturating_sub(rate.turn(number));
             if late > MAX_CATCH_UP {
                 start += late;
@@ -142,12 +179,19 @@ impl LacTunnelsAndSessions {
             if is_stopped(stop.as_mut(), start + rate.turn(number)).await {
                 return Ok(progress);
             }
-            progress.sessions += u64::from(end(node, *target).await?);
+            progress.sessions += u64::from(end(node, *target, Some(listed.clone())).await?);
             progress.left -= 1;
             if reported.elapsed() >= PROGRESS_INTERVAL {
                 let paused = Instant::now();
-                // Listing sessions is expensive, and the tunnels' counts show whether there can be a new one.
-                if has_new_sessions(&self.name, established(node).await?, progress.left as usize) {
+                reports += 1;
+                // Listing sessions is expensive. For a LAC, the tunnels' counts show whether there can be a new one.
+                let is_worth_listing = match &self.scope {
+                    Scope::Lac(name) => {
+                        has_new_sessions(name, established(node).await?, progress.left as usize)
+                    }
+                    Scope::Selection(_) => reports.is_power_of_two(),
+                };
+                if is_worth_listing {
                     progress.returned = self.new_sessions(node).await?.len() as u64;
                 }
                 report(progress);
@@ -160,16 +204,16 @@ impl LacTunnelsAndSessions {
         progress.returned = new_sessions.len() as u64;
         let busy: BTreeSet<TunnelId> = new_sessions.iter().map(|(target, _)| tunnel_of(*target)).collect();
         for tunnel in &self.tunnels - &busy {
-            progress.tunnels += u64::from(end(node, TunnelOrSessionId::Tunnel(tunnel)).await?);
+            progress.tunnels += u64::from(end(node, TunnelOrSessionId::Tunnel(tunnel), None).await?);
         }
         Ok(progress)
     }
 
-    /// Returns the sessions that have connected through this LAC since the snapshot.
+    /// Returns the sessions that have entered the scope since the snapshot.
     async fn new_sessions(&self, node: &mut impl NodeApi) -> Result<BTreeSet<ListedSession>, ApiError> {
-        match select_tunnels(&self.name, established(node).await?) {
-            Ok((tunnels, _)) => Ok(&sessions(node, &tunnels).await? - &self.sessions),
-            Err(_) => Ok(BTreeSet::new()),
+        match Self::of(node, self.scope.clone(), drop).await {
+            Err(error) if error.code == ErrorCode::NotFound => Ok(BTreeSet::new()),
+            now => Ok(&now?.sessions - &self.sessions),
         }
     }
 }
@@ -199,8 +243,12 @@ fn has_new_sessions(name: &str, tunnels: Vec<TunnelInfo>, left: usize) -> bool {
 }
 
 /// Disconnects a session or tunnel. Returns `false` if it had already ended.
-async fn end(node: &mut impl NodeApi, id: TunnelOrSessionId) -> Result<bool, ApiError> {
-    match node.end(id).await {
+async fn end(
+    node: &mut impl NodeApi,
+    id: TunnelOrSessionId,
+    acct_session_id: Option<String>,
+) -> Result<bool, ApiError> {
+    match node.each_reply(Request::Disconnect { id, acct_session_id }, drop).await {
         Err(error) if error.code == ErrorCode::NotFound => Ok(false),
         outcome => outcome.map(|()| true),
     }
@@ -210,20 +258,6 @@ async fn established(node: &mut impl NodeApi) -> Result<Vec<TunnelInfo>, ApiErro
     let mut tunnels = node.all_tunnels().await?;
     tunnels.retain(|tunnel| tunnel.state == "established");
     Ok(tunnels)
-}
-
-async fn sessions(
-    node: &mut impl NodeApi,
-    tunnels: &BTreeSet<TunnelId>,
-) -> Result<BTreeSet<ListedSession>, ApiError> {
-    let mut listed = BTreeSet::new();
-    let take = |info: SessionInfo| {
-        let id = TunnelOrSessionId::session(info.tunnel_id, info.session_id)
-            .filter(|id| tunnels.contains(&tunnel_of(*id)));
-        listed.extend(id.map(|id| (id, info.acct_session_id)));
-    };
-    node.each_session(None, take).await?;
-    Ok(listed)
 }
 
 /// Returns the tunnels that match `name`, and describes how it was interpreted. Host names and addresses take

@@ -47,6 +47,7 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
         ("encryption", nonzero(info.mppe.into(), |_| "MPPE, 128-bit, stateless".to_owned())),
         ("L2TPv3", info.pseudowire.as_ref().map_or_else(String::new, pseudowire)),
         ("switched to", info.onward.clone()),
+        ("placement", info.placement.clone()),
         ("VRF", info.vrf.clone()),
         ("address", optional(&info.address)),
         ("link prefix", [info.link_prefix.as_slice(), &info.further_link_prefixes].concat().join(", ")),

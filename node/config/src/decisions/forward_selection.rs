@@ -11,9 +11,14 @@ use crate::{Config, ForwardConfig, Pattern};
 pub enum ShareDecision {
     /// The section has no `percent`.
     All,
-    Pinned { is_switched: bool },
+    Pinned {
+        is_switched: bool,
+    },
     /// The user's [number](Config::share_number) decides.
-    ByNumber { number: u8, is_switched: bool },
+    ByNumber {
+        number: u8,
+        is_switched: bool,
+    },
 }
 
 impl ShareDecision {
@@ -43,19 +48,34 @@ impl Config {
             let mut covering = self.forwards.iter().filter(|forward| forward.covers(lac));
             return covering.find(|it| it.takes_any_name() || it.divides()).filter(|it| !it.divides());
         };
-        self.matching_forwards(lac, user).find(|(_, decision)| decision.is_switched()).map(|(forward, _)| forward)
+        self.matching_forwards(lac, user)
+            .find(|(_, decision)| decision.is_switched())
+            .map(|(forward, _)| forward)
     }
 
     /// The sections that match a login, in their order, each with its decision.
-    pub fn matching_forwards<'c>(&'c self, lac: &str, user: &[u8]) -> impl Iterator<Item = (&'c ForwardConfig, ShareDecision)> {
-        let (realm, whole) = (self.login.realm_of(user), with_realm(user, self.login.default_realm.as_deref()));
+    pub fn matching_forwards<'c: 'a, 'a>(
+        &'c self,
+        lac: &'a str,
+        user: &'a [u8],
+    ) -> impl Iterator<Item = (&'c ForwardConfig, ShareDecision)> {
+        let (realm, whole) =
+            (self.login.realm_of(user), with_realm(user, self.login.default_realm.as_deref()));
         self.forwards.iter().filter(move |forward| forward.covers(lac)).filter_map(move |forward| {
-            let is_realm = |known: &String| realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.as_bytes()));
+            let is_realm =
+                |known: &String| realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.as_bytes()));
             let lists = |patterns: &[Pattern]| {
-                patterns.iter().any(|pattern| [user].into_iter().chain(whole.as_deref()).any(|name| pattern.matches(name)))
+                patterns.iter().any(|pattern| {
+                    [user].into_iter().chain(whole.as_deref()).any(|name| pattern.matches(name))
+                })
             };
             let decision = match forward.percent {
-                _ if !(forward.takes_any_name() || forward.realms.iter().any(is_realm) || lists(&forward.users)) => return None,
+                _ if !(forward.takes_any_name()
+                    || forward.realms.iter().any(is_realm)
+                    || lists(&forward.users)) =>
+                {
+                    return None;
+                }
                 _ if lists(&forward.never_users) => ShareDecision::Pinned { is_switched: false },
                 None => ShareDecision::All,
                 Some(_) if lists(&forward.always_users) => ShareDecision::Pinned { is_switched: true },
@@ -90,6 +110,14 @@ impl ForwardConfig {
         self.percent.is_some() || !self.never_users.is_empty()
     }
 
+    /// Whether a session that both sections switch is treated alike.
+    pub fn switches_like(&self, other: &Self) -> bool {
+        let treatment = |it: &'_ Self| (it.ipsec, it.source, it.told, it.is_accounted());
+        (&self.name, &self.endpoints, &self.secret, &self.host_name)
+            == (&other.name, &other.endpoints, &other.secret, &other.host_name)
+            && treatment(self) == treatment(other)
+    }
+
     /// Whether Holdfast sends accounting records for its sessions.
     pub fn is_accounted(&self) -> bool {
         self.accounting.unwrap_or(self.percent.is_none())
@@ -117,8 +145,13 @@ mod tests {
         let mut before = Vec::new();
         for share in [0, 1, 10, 50, 100] {
             let config = config(&format!("percent = {}", 100 - share));
-            let staying = Vec::from_iter((0..10_000).filter(|number| stays(&config, &format!("user{number}"))));
-            assert!(staying.len().abs_diff(100 * share) <= 20 * share.min(100 - share).isqrt(), "{share}: {}", staying.len());
+            let staying =
+                Vec::from_iter((0..10_000).filter(|number| stays(&config, &format!("user{number}"))));
+            assert!(
+                staying.len().abs_diff(100 * share) <= 20 * share.min(100 - share).isqrt(),
+                "{share}: {}",
+                staying.len()
+            );
             assert!(before.iter().all(|number| staying.binary_search(number).is_ok()));
             before = staying;
         }
@@ -127,13 +160,22 @@ mod tests {
     #[test]
     fn every_spelling_of_an_account_has_one_fixed_number() {
         let config = config("percent = 50");
-        assert_eq!(["ann", "ANN", "Ann@ISP.example"].map(|name| config.share_number(name.as_bytes())), [6; 3]);
+        assert_eq!(
+            ["ann", "ANN", "Ann@ISP.example"].map(|name| config.share_number(name.as_bytes())),
+            [6; 3]
+        );
     }
 
     #[test]
     fn pins_override_the_share_and_a_share_waits_for_the_name() {
-        let (all, none) = (config("percent = 100\nnever_users = ['shop-*@isp.example']"), config("percent = 0\nalways_users = ['bank']"));
-        assert_eq!([stays(&all, "Shop-2"), stays(&all, "ann"), stays(&none, "bank"), stays(&none, "ann")], [true, false, false, true]);
+        let (all, none) = (
+            config("percent = 100\nnever_users = ['shop-*@isp.example']"),
+            config("percent = 0\nalways_users = ['bank']"),
+        );
+        assert_eq!(
+            [stays(&all, "Shop-2"), stays(&all, "ann"), stays(&none, "bank"), stays(&none, "ann")],
+            [true, false, false, true]
+        );
         assert!(all.forward("any", None).is_none() && !all.forwards[0].is_accounted());
     }
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use holdfast_lns::dialling::endpoint::{LnsAddressOrHostname, ParseEndpointError};
 use holdfast_lns::switching::relayed_avps::RelayOptions;
 
-use crate::keys::{keys_of, list, name, secret, section, value};
+use crate::keys::{keys_of, list, name, number, secret, section, value};
 use crate::load::read::{RawValue, Reader, Scalar, Section};
 use crate::{Config, Pattern, PeerIpsec, Secret};
 
@@ -26,6 +26,15 @@ section! {
         users: Vec<Pattern> = list().example("*/shop@carrier.example").default("").listed_after("lacs").personal(),
         /// Switch only sessions from these `[[lac]]` profiles. `[]` matches all profiles.
         lacs: Vec<String> = list().example("far").default("").public(),
+        /// Switch only this [share](migration.md#move-a-share-of-the-lines) of the matching users, chosen by a hash
+        /// of the user name. Lowering it switches nobody who was served here before.
+        percent: Option<u8> = number(0..=100).example("90").optional("all").since(18),
+        /// With `percent`: matching users who are always switched, as patterns like those of `users`.
+        always_users: Vec<Pattern> = list().example("bank-*@shop.example").default("").since(18).personal(),
+        /// Matching users whom this section never switches. It overrides `always_users`.
+        never_users: Vec<Pattern> = list().example("test@shop.example").default("").since(18).personal(),
+        /// Whether Holdfast sends accounting records for the switched sessions. The next LNS usually sends its own.
+        accounting: Option<bool> = value().example("true").optional("`false` with `percent`, else `true`").since(18),
         /// Addresses or DNS names of 1 to 16 LNSs, tried in order until one accepts the session. The
         /// addresses of one DNS name share the load.
         endpoints: Vec<LnsAddressOrHostname> = list().example("198.51.100.1, 198.51.100.2:1701").required_elsewhere()
@@ -87,8 +96,14 @@ pub(crate) fn forward_rules(forward: &mut ForwardConfig, s: &Section<'_>) {
         s.add_error("realms", "each realm must be the part of a user name after the @, without the @");
     }
     realms.iter_mut().for_each(|realm| realm.make_ascii_lowercase());
-    if realms.is_empty() && forward.users.is_empty() && forward.lacs.is_empty() {
-        s.add_error("realms", "is missing; set realms, users or lacs to select the sessions to switch");
+    if realms.is_empty() && forward.users.is_empty() && forward.lacs.is_empty() && forward.percent.is_none() {
+        s.add_error(
+            "realms",
+            "is missing; set realms, users or lacs to select the sessions to switch, or percent",
+        );
+    }
+    if forward.percent.is_none() && !forward.always_users.is_empty() {
+        s.add_error("always_users", "has an effect only with percent; list these users in users instead");
     }
     if !(1..=ENDPOINTS_MAX).contains(&forward.endpoints.len()) {
         s.add_error("endpoints", "must list from 1 to 16 LNSs");

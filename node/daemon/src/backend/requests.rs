@@ -18,6 +18,9 @@ impl ApiBackend for NodeBackend {
             Request::Sessions { user } => {
                 Answer::page(self.sessions(user.as_deref(), after, ITEMS_PER_PAGE).await?, Reply::Session)
             }
+            Request::Select { selection } => {
+                Answer::page(self.select(&selection, after, ITEMS_PER_PAGE).await?, Reply::Session)
+            }
             Request::Sites => Answer::list(self.sites().await?, Reply::Site),
             Request::Pseudowires => Answer::list(self.pseudowires().await?, Reply::Pseudowire),
             Request::Find { who } => Answer::list(self.find(&who).await?, Reply::Session),
@@ -50,7 +53,20 @@ impl ApiBackend for NodeBackend {
                 Reply::SupportFacts(Box::new(self.support_facts(node, personal_data).await?)).into()
             }
             Request::Forget { user } => self.forget(&user).await?.into(),
-            Request::Disconnect { id } => Reply::Disconnected { sessions: self.disconnect(id).await? }.into(),
+            Request::Disconnect {
+                id: id @ TunnelOrSessionId::Session(tunnel, session),
+                acct_session_id: Some(listed),
+            } if self
+                .shared
+                .directory
+                .session(tunnel, session)
+                .is_some_and(|it| it.row.acct_session_id != listed) =>
+            {
+                return Err(ApiError::new(ErrorCode::NotFound, format!("{id} is another session by now")));
+            }
+            Request::Disconnect { id, .. } => {
+                Reply::Disconnected { sessions: self.disconnect(id).await? }.into()
+            }
             Request::Shutdown { disconnect } => {
                 Reply::ShuttingDown { sessions: self.shutdown(disconnect).await? }.into()
             }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_api::{ApiError, ClusterOperation, ClusterStatus, Condition, ConditionCode, ErrorCode};
-use holdfast_cluster::commands::Move;
+use holdfast_cluster::commands::Command;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::table::GroupAssignment;
 use holdfast_cluster::{ApplyResult, NodeId};
@@ -14,6 +14,7 @@ use holdfast_dataplane::ipsec::Mode;
 use holdfast_io::clock;
 use holdfast_members::Members;
 use holdfast_members::failback_timing::RebalanceScope;
+use holdfast_members::fitness::MissingCapability;
 use holdfast_members::peers::revocation::Revocation;
 use holdfast_members::placement::plan_moves;
 use holdfast_protocol::Group;
@@ -22,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::handover::Share;
-use super::{frozen_queries, handover, leader_commands, rolling_restart, status};
+use super::{frozen_queries, handover, leader_commands, maintenance, rolling_restart, status};
 use crate::backend::ProcessState;
 use crate::commands::shutdown;
 use crate::recovery::promotion::PromotionCandidate;
@@ -72,6 +73,12 @@ pub(crate) async fn execute(
             check_others().await.map(|()| 0)?
         }
         ClusterOperation::Rebalance => rebalance(shared, members, &mut warnings).await?,
+        ClusterOperation::BeginMaintenance { node } => maintenance::begin(shared, members, node).await?,
+        ClusterOperation::EndMaintenance { node } => maintenance::end(shared, members, node).await?,
+        ClusterOperation::Undrain { node } if shared.table.published().is_in_maintenance(node) => {
+            let text = MissingCapability::Maintenance.text(format_args!("node {node}"));
+            return Err(ApiError::new(ErrorCode::Unavailable, text));
+        }
         ClusterOperation::Drain { .. } | ClusterOperation::Undrain { .. } => {
             move_groups(shared, members, operation).await?
         }
@@ -127,6 +134,7 @@ fn ineligible_members(shared: &NodeHandles, members: &Members) -> Vec<Condition>
     let (me, connected) = (shared.table.published().me(), members.peers().connected());
     let running = members.serving_voters().into_iter().filter(|node| *node == me || connected.contains(node));
     running
+        .filter(|node| !shared.table.published().is_in_maintenance(*node))
         .filter_map(|node| Some(left_out(node, &eligible_owners(members, None, Some(node)).err()?.message)))
         .collect()
 }
@@ -198,6 +206,8 @@ fn plan(
         ClusterOperation::Rebalance => (None, None),
         ClusterOperation::Show
         | ClusterOperation::Add { .. }
+        | ClusterOperation::BeginMaintenance { .. }
+        | ClusterOperation::EndMaintenance { .. }
         | ClusterOperation::Promote { .. }
         | ClusterOperation::TakeTurn { .. } => {
             return Ok(BTreeMap::new());
@@ -262,7 +272,11 @@ pub(crate) fn shares(shared: &NodeHandles) -> GroupAssignment {
     )
 }
 
-fn require_member(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<NodeId, ApiError> {
+pub(super) fn require_member(
+    shared: &NodeHandles,
+    members: &Members,
+    node: NodeId,
+) -> Result<NodeId, ApiError> {
     let config = shared.config.load();
     let is_member = config.has_member(node) || members.group().contains(node);
     is_member
@@ -270,8 +284,8 @@ fn require_member(shared: &NodeHandles, members: &Members, node: NodeId) -> Resu
         .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("no [[member]] has the ID {node}")))
 }
 
-/// Proposes a move to the table, and waits for the result.
-pub(crate) async fn propose(shared: &NodeHandles, command: Move) -> Result<(), ApiError> {
+/// Proposes a command to the table, and waits for the result.
+pub(crate) async fn propose(shared: &NodeHandles, command: impl Into<Command>) -> Result<(), ApiError> {
     let (waiter, result) = oneshot::channel();
     shared.table.propose(ProposalReplyTarget::Waiter(waiter), command);
     match timeout(MOVE_TIMEOUT, result).await {

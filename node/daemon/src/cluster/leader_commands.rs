@@ -213,6 +213,8 @@ pub(crate) fn describe_command(operation: ClusterOperation) -> String {
         ClusterOperation::Rebalance => "rebalance".to_owned(),
         ClusterOperation::Drain { node } => format!("drain node {node}"),
         ClusterOperation::Undrain { node } => format!("undrain node {node}"),
+        ClusterOperation::BeginMaintenance { node } => format!("begin the maintenance of node {node}"),
+        ClusterOperation::EndMaintenance { node } => format!("end the maintenance of node {node}"),
         ClusterOperation::TakeTurn { node } => format!("let node {node} restart"),
         ClusterOperation::Add { node } => format!("add node {node}"),
         ClusterOperation::Remove { node } => format!("remove node {node}"),

@@ -23,15 +23,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Returns the number of groups that have moved.
 pub(super) async fn begin(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<u32, ApiError> {
     require_member(shared, members, node)?;
-    let (published, refuse) = (shared.table.published(), |text: String| ApiError::new(ErrorCode::Unavailable, text));
+    let (published, refuse) =
+        (shared.table.published(), |text: String| ApiError::new(ErrorCode::Unavailable, text));
     if published.version() < MAINTENANCE_VERSION {
-        return Err(refuse("maintenance waits for the finalization of the upgrade; use \"holdfast cluster drain\"".to_owned()));
+        return Err(refuse(
+            "maintenance waits for the finalization of the upgrade; use \"holdfast cluster drain\""
+                .to_owned(),
+        ));
     }
     let before = published.maintenance();
     let mut after = BTreeSet::clone(&before);
     after.insert(node);
     let voters = members.group().voters.clone();
-    let stays = |other: &NodeId| !after.contains(other) && members.is_alive(*other) && !members.has_announced_stop(*other);
+    let stays = |other: &NodeId| {
+        !after.contains(other) && members.is_alive(*other) && !members.has_announced_stop(*other)
+    };
     let (staying, needed) = (voters.iter().copied().filter(stays).count(), voters.len() / 2 + 1);
     if staying < needed {
         return Err(refuse(format!(
@@ -41,11 +47,14 @@ pub(super) async fn begin(shared: &NodeHandles, members: &Members, node: NodeId)
         )));
     }
     let can_replace = |other: &NodeId| {
-        let is_lacking = members.lacks(*other).iter().any(|it| it.affects_tunnels() && !members.lacks(node).contains(it));
+        let is_lacking =
+            members.lacks(*other).iter().any(|it| it.affects_tunnels() && !members.lacks(node).contains(it));
         stays(other) && members.peer(*other).is_healthy && !members.health(*other).is_sick() && !is_lacking
     };
     if !members.is_witness(node) && !voters.iter().any(can_replace) {
-        return Err(refuse(format!("no other member can serve the subscribers of node {node}; see \"holdfast problems\"")));
+        return Err(refuse(format!(
+            "no other member can serve the subscribers of node {node}; see \"holdfast problems\""
+        )));
     }
     change(shared, &before, &after).await?;
     let moved = move_groups(shared, members, ClusterOperation::Drain { node }).await?;
@@ -65,9 +74,16 @@ pub(super) async fn end(shared: &NodeHandles, members: &Members, node: NodeId) -
     if members.is_witness(node) || !members.is_alive(node) || !members.group().contains(node) {
         return Ok(0);
     }
-    until(|| !members.lacks(node).contains(&MissingCapability::Maintenance) && members.eligible_owners(None).contains(&node)).await;
+    until(|| {
+        !members.lacks(node).contains(&MissingCapability::Maintenance)
+            && members.eligible_owners(None).contains(&node)
+    })
+    .await;
     move_groups(shared, members, ClusterOperation::Undrain { node }).await.map_err(|error| {
-        let text = format!("the maintenance has ended, but {}; then run \"holdfast cluster undrain {node}\"", error.message);
+        let text = format!(
+            "the maintenance has ended, but {}; then run \"holdfast cluster undrain {node}\"",
+            error.message
+        );
         ApiError::new(error.code, text)
     })
 }
@@ -84,12 +100,18 @@ pub(super) fn mark(nodes: &[NodeStatus], has_quorum: bool, conditions: &mut Vec<
             () if node.groups > 0 => "but owns tunnels until another member can serve them",
             () => "and serves no subscribers",
         };
-        let text = format!("node {id} is in maintenance {state}; to end that, run \"holdfast cluster maintenance {id} --end\"");
+        let text = format!(
+            "node {id} is in maintenance {state}; to end that, run \"holdfast cluster maintenance {id} --end\""
+        );
         conditions.push(Maintenance.about(id, text));
     }
 }
 
-async fn change(shared: &NodeHandles, before: &BTreeSet<NodeId>, after: &BTreeSet<NodeId>) -> Result<(), ApiError> {
+async fn change(
+    shared: &NodeHandles,
+    before: &BTreeSet<NodeId>,
+    after: &BTreeSet<NodeId>,
+) -> Result<(), ApiError> {
     let [before_ids, after_ids] = [before, after].map(|nodes| nodes.iter().map(|node| node.get()).collect());
     propose(shared, SetMaintenance { before: before_ids, after: after_ids }).await?;
     until(|| *shared.table.published().maintenance() == *after).await;

@@ -60,6 +60,7 @@ pub(crate) async fn show(
         }
         node.round_trip_us = timing.round_trips.get(&node.id).map(|time| time.as_micros() as u64);
         (node.groups, node.tunnels, node.sessions) = owned.get(&node.id).copied().unwrap_or_default();
+        node.maintenance = common.table.published().is_in_maintenance(node.id);
         node.leader = node.id == table.leader_id;
         node.state = if members.is_alive(node.id) { ALIVE } else { "silent" }.into();
         node.applied = applied.get(&node.id).copied();
@@ -73,6 +74,7 @@ pub(crate) async fn show(
     conditions.extend(member_conditions(&config, members, &group, table_version, &nodes));
     conditions.extend(nodes.iter().flat_map(|node| fitness_poll::conditions(common, node.id)));
     conditions.extend(local_conditions(shared, members, process));
+    super::maintenance::mark(&nodes, !members.lacks_quorum(), &mut conditions);
     let warnings = conditions.iter().map(|cond| cond.text.clone()).collect();
     conditions.extend(nodes.iter().flat_map(|node| {
         let texts = node.disagreements.iter();
@@ -119,6 +121,10 @@ fn member_status(
     disagreements.extend(peer.and_then(|peer| peer.doubled.clone()));
     NodeStatus {
         id: member.id,
+        name: member
+            .name
+            .clone()
+            .unwrap_or_else(|| if is_self { config.node.name.clone() } else { String::new() }),
         witness: member.witness,
         program: match is_self {
             true => env!("CARGO_PKG_VERSION").into(),

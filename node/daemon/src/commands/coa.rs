@@ -27,7 +27,7 @@ use holdfast_aaa::radius::attribute_results::AttributeResult;
 use holdfast_aaa::radius::classification::ClassifiedAttribute;
 use holdfast_aaa::radius::rates_and_filters::AttributeContext;
 use holdfast_aaa::radius::request::NasIdentity;
-use holdfast_cluster::records::SessionRow;
+use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_config::values::duration;
 use holdfast_control::actors::context::NodeHandles;
@@ -408,7 +408,7 @@ async fn find_sessions(
     end: bool,
 ) -> Vec<MatchedSession> {
     let directory = shared.directory.clone();
-    // What is meant for a user must not reach a line that only claims the name, nor fail because of such lines.
+    // A change that is meant for a user must not reach a line that only claims the name.
     let may_be_unverified = end && (wanted.is_exact() || wanted.has_network());
     let spellings = wanted.realm_variants(shared.engine.subscribers.users.load().same_user());
     let config = shared.config.load_full();
@@ -430,15 +430,25 @@ async fn find_sessions(
             (None, None) => directory.named(&wanted.names()),
         });
         let mut seen = HashSet::new();
-        let candidates = candidates.filter(|ids| may_be_unverified || !directory.unverified().contains(*ids));
-        let found = candidates.filter_map(|ids| {
+        let (candidates, claims): (Vec<_>, Vec<_>) =
+            candidates.partition(|ids| may_be_unverified || !directory.unverified().contains(*ids));
+        let mut matching = |ids: SessionIds| {
             let row = directory.session(ids.0, ids.1)?.row;
             let fits = (end || row.is_open())
                 && is_clients(ids, &row)
                 && spellings.iter().any(|wanted| wanted.fits(ids.0, &row));
             (fits && vrfs.fit(&directory.vrfs().name(ids)) && seen.insert(ids)).then_some((ids, row))
-        });
-        found.take(SESSIONS_MAX + 1).collect()
+        };
+        let mut found =
+            Vec::from_iter(candidates.into_iter().filter_map(&mut matching).take(SESSIONS_MAX + 1));
+        // Billing knows a rejected login only by its name or line. Such logins take only the room that is left, so they can
+        // neither make a request fail nor shield a verified session.
+        let is_rejected = |(_, row): &MatchedSession| {
+            row.grant.unverified.as_ref().is_some_and(|it| it.why() != Why::RadiusSilent)
+        };
+        let room = if end { SESSIONS_MAX.saturating_sub(found.len()) } else { 0 };
+        found.extend(claims.into_iter().filter_map(matching).filter(is_rejected).take(room));
+        found
     };
     // Search on a blocking thread so that other requests are not delayed: hundreds of thousands of sessions
     // may share a name.

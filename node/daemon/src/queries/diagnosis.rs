@@ -102,6 +102,7 @@ pub(crate) async fn add_to_sessions(
         if let Some(facts) = &facts {
             diagnosis.ipv6 = super::ipv6::diagnosis(shared, &facts.row, &observed);
         }
+        diagnosis.wants_multilink = observed.iter().any(|one| one.wants_multilink);
         diagnosis.is_ipcp_down =
             info.address.is_some() && facts.is_some_and(|facts| !rows::is_ncp_open(&facts.row, Ncp::Ipcp));
         if let Some(own) = own {

@@ -139,6 +139,7 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
     };
     let observe = |ids: &SessionIds| {
         let (next, progress) = (directory.other_leg(*ids), progress.remove(ids));
+        let wants_multilink = progress.as_ref().is_some_and(|known| known.wants_multilink);
         let (ipv6, progress) =
             (progress.as_ref().map(|known| known.ipv6), progress.filter(|_| is_pending(ids)));
         // Include a switched session's call to the next LNS, because packets from that LNS are counted there.
@@ -146,6 +147,7 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
         let undecodable = legs.clone().find_map(|leg| directory.undecodable().of_session(leg));
         SessionDiagnostics {
             streak: None,
+            wants_multilink,
             asked_for: ipv6.iter().flat_map(CpeRequests::keys).map(str::to_owned).collect(),
             dhcpv6: ipv6.map_or("", |asked| asked.dhcp.key()).to_owned(),
             unrequested_option: ipv6.and_then(|asked| asked.unrequested_option).map(u32::from),

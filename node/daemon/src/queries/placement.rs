@@ -16,11 +16,19 @@ pub(super) struct Placement<'a> {
 }
 
 impl<'a> Placement<'a> {
-    pub(super) fn of(shared: &NodeHandles, config: &'a Config, tunnel: TunnelId, row: &'a SessionRow) -> Option<Self> {
+    pub(super) fn of(
+        shared: &NodeHandles,
+        config: &'a Config,
+        tunnel: TunnelId,
+        row: &'a SessionRow,
+    ) -> Option<Self> {
         let switched_by = match SessionKind::of(row) {
             SessionKind::Terminated if row.is_open() => None,
             SessionKind::Switched(SwitchedCallLeg::Inbound(next)) => Some(&*next.name),
-            SessionKind::Terminated | SessionKind::Switched(SwitchedCallLeg::Outbound(_)) | SessionKind::Site(_) | SessionKind::Ethernet => {
+            SessionKind::Terminated
+            | SessionKind::Switched(SwitchedCallLeg::Outbound(_))
+            | SessionKind::Site(_)
+            | SessionKind::Ethernet => {
                 return None;
             }
         };
@@ -36,7 +44,8 @@ impl<'a> Placement<'a> {
 
     /// Explains the placement, unless nothing but a plain match has decided it.
     pub(super) fn explanation(&self) -> String {
-        let matching = || self.user.into_iter().flat_map(|user| self.config.matching_forwards(&self.lac, user));
+        let matching =
+            || self.user.into_iter().flat_map(|user| self.config.matching_forwards(&self.lac, user));
         let decisive = matching().find(|(_, decision)| decision.is_switched()).or_else(|| matching().next());
         let reason = decisive.map(|(forward, decision)| {
             let (name, percent) = (&forward.name, forward.percent.unwrap_or(100));
@@ -53,9 +62,14 @@ impl<'a> Placement<'a> {
         let place = if decisive.is_some_and(|(_, it)| it.is_switched()) { "switched" } else { "served here" };
         match reason {
             _ if self.is_outdated() => {
-                format!("the next login will be {place}, because {}", reason.as_deref().unwrap_or("no [[forward]] matches"))
+                format!(
+                    "the next login will be {place}, because {}",
+                    reason.as_deref().unwrap_or("no [[forward]] matches")
+                )
             }
-            Some(reason) if decisive.is_some_and(|(_, it)| it != ShareDecision::All) => format!("the user is {place}, because {reason}"),
+            Some(reason) if decisive.is_some_and(|(_, it)| it != ShareDecision::All) => {
+                format!("the user is {place}, because {reason}")
+            }
             _ => String::new(),
         }
     }

@@ -189,6 +189,7 @@ fn redacted_diagnosis(mut full: Diagnosis) -> Diagnosis {
         rate_down_nodes: full.rate_down_nodes,
         rate_up_nodes: full.rate_up_nodes,
         is_ipcp_down: full.is_ipcp_down,
+        wants_multilink: full.wants_multilink,
         portals: full.portals,
         denying_by_default: full.denying_by_default,
         unknown_filter: full.unknown_filter,

@@ -35,10 +35,13 @@ impl NodeBackend {
         mut after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
-        let (selector, mut found) = (Arc::new(Selector::new(selection, self.shared.config.load_full())?), Vec::new());
+        let (selector, mut found) =
+            (Arc::new(Selector::new(selection, self.shared.config.load_full())?), Vec::new());
         while found.len() < limit {
             let mut rows = self.session_rows(None, after, ROWS_PER_STEP).await?;
-            let last = rows.get(ROWS_PER_STEP - 1).map(|((tunnel, session), _)| TunnelOrSessionId::Session(*tunnel, *session));
+            let last = rows
+                .get(ROWS_PER_STEP - 1)
+                .map(|((tunnel, session), _)| TunnelOrSessionId::Session(*tunnel, *session));
             let (shared, selector) = (self.shared.clone(), selector.clone());
             let matching = why::blocking(move || {
                 rows.retain(|session| selector.matches(&shared, session));
@@ -58,7 +61,10 @@ impl NodeBackend {
 impl Selector {
     fn new(selection: &SessionSelection, config: Arc<Config>) -> Result<Self, ApiError> {
         let unknown = |section: &str, name: &str| {
-            ApiError::new(ErrorCode::NotFound, names::printable(&format!("the configuration has no [[{section}]] \"{name}\"")))
+            ApiError::new(
+                ErrorCode::NotFound,
+                names::printable(&format!("the configuration has no [[{section}]] \"{name}\"")),
+            )
         };
         let vrf = selection.vrf.as_deref().unwrap_or(DEFAULT_VRF);
         config.spaces().any(|space| space.name() == vrf).ok_or_else(|| unknown("vrf", vrf))?;
@@ -67,9 +73,12 @@ impl Selector {
         }
         let mut networks = Vec::from_iter(selection.prefix.map(|net| (vrf.to_owned(), vec![net])));
         if let Some(name) = &selection.pool {
-            let pool = config.pools.iter().find(|pool| pool.name == *name).ok_or_else(|| unknown("pool", name))?;
-            let of_ipv6 = [PrefixKind::Link, PrefixKind::Delegated].into_iter().flat_map(|kind| pool.ipv6.of(kind));
-            let all = pool.prefixes.iter().map(|net| IpNet::V4(*net)).chain(of_ipv6.map(|net| IpNet::V6(*net)));
+            let pool =
+                config.pools.iter().find(|pool| pool.name == *name).ok_or_else(|| unknown("pool", name))?;
+            let of_ipv6 =
+                [PrefixKind::Link, PrefixKind::Delegated].into_iter().flat_map(|kind| pool.ipv6.of(kind));
+            let all =
+                pool.prefixes.iter().map(|net| IpNet::V4(*net)).chain(of_ipv6.map(|net| IpNet::V6(*net)));
             networks.push((pool.vrf.clone().unwrap_or_else(|| DEFAULT_VRF.to_owned()), all.collect()));
         }
         Ok(Self { selection: selection.clone(), config, networks })
@@ -78,18 +87,30 @@ impl Selector {
     fn matches(&self, shared: &NodeHandles, ((tunnel, _), row): &FoundSession) -> bool {
         let Some(placement) = Placement::of(shared, &self.config, *tunnel, row) else { return false };
         let (wanted, is_switched) = (&self.selection, placement.switched_by.is_some());
-        let is_in = |vrf: &str| !is_switched && row.grant.vrf.as_ref().map_or(DEFAULT_VRF, |own| &own.name) == vrf;
+        let is_in =
+            |vrf: &str| !is_switched && row.grant.vrf.as_ref().map_or(DEFAULT_VRF, |own| &own.name) == vrf;
         let own = || {
             let address = row.grant.ipv4_address().map(|address| IpNet::V4(Ipv4Net::from(address)));
-            address.into_iter().chain(ipv6::prefixes(&row.grant).map(|(_, net)| net.into())).chain(route_sync::framed_routes(row))
+            address
+                .into_iter()
+                .chain(ipv6::prefixes(&row.grant).map(|(_, net)| net.into()))
+                .chain(route_sync::framed_routes(row))
         };
         let realm = row.user().and_then(|user| self.config.login.realm_of(user));
         wanted.vrf.as_deref().is_none_or(is_in)
-            && wanted.policy.as_ref().is_none_or(|name| stored_names(&row.grant.service.policy).any(|own| own == name))
-            && wanted.realm.as_ref().is_none_or(|name| realm.is_some_and(|own| names::eq_folded(own, name.trim_prefix('@').as_bytes())))
+            && wanted
+                .policy
+                .as_ref()
+                .is_none_or(|name| stored_names(&row.grant.service.policy).any(|own| own == name))
+            && wanted.realm.as_ref().is_none_or(|name| {
+                realm.is_some_and(|own| names::eq_folded(own, name.trim_prefix('@').as_bytes()))
+            })
             && wanted.lac_profile.as_ref().is_none_or(|name| placement.lac == *name)
             && !(if is_switched { wanted.local } else { wanted.switched })
             && (!wanted.placed_elsewhere || placement.is_outdated())
-            && self.networks.iter().all(|(vrf, nets)| is_in(vrf) && own().any(|own| nets.iter().any(|net| net.contains(&own))))
+            && self
+                .networks
+                .iter()
+                .all(|(vrf, nets)| is_in(vrf) && own().any(|own| nets.iter().any(|net| net.contains(&own))))
     }
 }

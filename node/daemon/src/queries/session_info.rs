@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use super::placement::Placement;
 use crate::watchers::path_mtu_poll_and_warning;
 use holdfast_aaa::radius::quota;
 use holdfast_accounting::CounterCheckpoint;
@@ -114,6 +115,9 @@ pub(crate) fn build(
             .as_deref()
             .map(|it| quota::report(it, quotas::usage(&shared.engine, ids, row))),
         onward: SessionKind::of(row).next_lns().map_or_else(String::new, describe_next_lns),
+        placement: Placement::of(shared, &shared.config.load(), tunnel, row)
+            .map(|it| it.explanation())
+            .unwrap_or_default(),
         age_seconds: now_ms.saturating_sub(row.created_ms) / 1000,
         rx_packets: totals.rx_packets,
         rx_octets: totals.rx_octets,

@@ -59,7 +59,8 @@ pub(crate) async fn send_config_digests(common: RuntimeHandles) {
 /// Returns what a member or a standalone node is missing, such as a filter or a reachable RADIUS server.
 pub fn lacks(common: &RuntimeHandles, node: NodeId) -> BTreeSet<MissingCapability> {
     match &common.members {
-        Some(members) => members.lacks(node),
+        // A maintenance is no fault, and the cluster's status reports it.
+        Some(members) => &members.lacks(node) - &[MissingCapability::Maintenance].into(),
         None => common
             .directory
             .missing_filters()
@@ -98,6 +99,7 @@ fn gather_inputs(
     FitnessInputs {
         me,
         is_witness: members.is_witness(me),
+        is_in_maintenance: shared.table.published().is_in_maintenance(me),
         owns_groups: shared.table.published().own_groups().next().is_some(),
         has_radius: config.aaa.local != LocalUse::Only
             && config.radius.iter().any(|server| server.auth_port != 0),
@@ -111,7 +113,10 @@ fn gather_inputs(
 
 fn log_changes(shared: &NodeHandles, before: &FitnessReport, now: &FitnessReport) {
     for missing in now.lacks.difference(&before.lacks) {
-        tracing::error!("{}", missing.text("this node"));
+        match missing {
+            MissingCapability::Maintenance => tracing::info!("{}", missing.text("this node")),
+            _ => tracing::error!("{}", missing.text("this node")),
+        }
     }
     for missing in before.lacks.difference(&now.lacks) {
         let Condition { code, subject, .. } = missing.condition("this node");

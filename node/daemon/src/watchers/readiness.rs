@@ -72,6 +72,7 @@ pub struct ReadinessInputs {
     pub unfit: Vec<MissingCapability>,
     /// Sessions use a filter that this node lacks but a healthy member has.
     pub drops_sessions: bool,
+    pub is_in_maintenance: bool,
 }
 
 /// Why a node's routes are not announced to the routers.
@@ -164,6 +165,7 @@ fn gather_inputs(common: &RuntimeHandles, gate: &AdmissionState, routing: &Routi
             .flat_map(|members| members.lacks(node))
             .filter(MissingCapability::affects_tunnels)
             .collect(),
+        is_in_maintenance: common.table.published().is_in_maintenance(node),
         drops_sessions: check(&|members| members.fitness().is_last_resort()),
     }
 }
@@ -203,6 +205,9 @@ impl ReadinessInputs {
             () if self.frozen.is_some() => AnnouncementLevel::LastResort,
             // A witness does not check its routes, so it may be unable to forward.
             () if self.lacks_quorum || self.is_witness => AnnouncementLevel::LastResort,
+            () if self.is_in_maintenance && self.healthy_others >= Some(reach.now()) => {
+                AnnouncementLevel::Withdrawn
+            }
             () if is_planted(Bug::AnnouncedRegardless) => AnnouncementLevel::Ready,
             () if self.others.is_some_and(|others| reach.now() < others) => AnnouncementLevel::LastResort,
             () if self.drops_sessions => AnnouncementLevel::LastResort,
@@ -252,6 +257,7 @@ impl ReadinessInputs {
     /// A fault of BIRD or BGP comes first, because the operator may have to act on it.
     fn why_not_announced(&self) -> Option<NotAnnouncedReason> {
         match &self.silence {
+            Some(NotAnnouncedReason::Unconfigured) if self.is_in_maintenance => None,
             fault @ Some(NotAnnouncedReason::Dead(_) | NotAnnouncedReason::Unheard) => fault.clone(),
             _ if self.awaits_fast_path() => Some(NotAnnouncedReason::Loading),
             other => other.clone(),

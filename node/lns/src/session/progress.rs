@@ -38,6 +38,7 @@ pub struct CallSetupProgress {
     pub problem: Option<Reason>,
     /// What the CPE has asked for in IPv6.
     pub ipv6: CpeRequests,
+    pub wants_multilink: bool,
 }
 
 impl CallSetupPhase {
@@ -71,7 +72,13 @@ impl Session {
         };
         let without_ipv6 = CpeRequests { ipv6: self.wants_ipv6, ..CpeRequests::default() };
         let ipv6 = self.ipv6.as_ref().map_or(without_ipv6, |services| services.requests);
-        CallSetupProgress { phase, user: self.name.clone(), problem: self.reason.as_deref().cloned(), ipv6 }
+        CallSetupProgress {
+            phase,
+            user: self.name.clone(),
+            problem: self.reason.as_deref().cloned(),
+            ipv6,
+            wants_multilink: self.link.wants_multilink(),
+        }
     }
 
     /// Records that the RADIUS reply is overdue, or clears that with `None`. Many CPEs hang up before our own

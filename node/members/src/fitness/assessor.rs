@@ -68,6 +68,7 @@ pub struct OtherMemberState {
 pub struct FitnessInputs {
     pub me: NodeId,
     pub is_witness: bool,
+    pub is_in_maintenance: bool,
     pub owns_groups: bool,
     /// See [`FitnessReport::has_radius`].
     pub has_radius: bool,
@@ -245,6 +246,7 @@ impl FitnessAssessor {
         filters
             .chain(replies)
             .chain(servers)
+            .chain(self.inputs.is_in_maintenance.then_some(MissingCapability::Maintenance))
             .chain(self.lacks_radius().then_some(MissingCapability::Radius))
             .collect()
     }
@@ -304,7 +306,9 @@ impl FitnessReport {
                 MissingCapability::Radius | MissingCapability::AccessReplies { .. } => self.has_radius,
                 MissingCapability::AccountingReplies { group }
                 | MissingCapability::AccountingServers { group } => self.accounts.contains(group),
-                MissingCapability::Filter { .. } | MissingCapability::Unknown => true,
+                MissingCapability::Filter { .. }
+                | MissingCapability::Maintenance
+                | MissingCapability::Unknown => true,
             }
     }
 }

@@ -21,6 +21,8 @@ pub enum MissingCapability {
     AccountingReplies { group: String },
     /// The servers for pending records are not configured, and no other member can send these records.
     AccountingServers { group: String },
+    /// An operator has taken the node out of service.
+    Maintenance,
     /// A deficiency that a later release has defined.
     #[serde(other)]
     Unknown,
@@ -35,9 +37,9 @@ impl MissingCapability {
         !matches!(self, Self::AccountingReplies { .. })
     }
 
-    /// Whether the node drops subscriber traffic.
+    /// Whether the node drops subscriber traffic, or may do so at any moment.
     pub(crate) fn affects_forwarding(&self) -> bool {
-        matches!(self, Self::Filter { .. })
+        matches!(self, Self::Filter { .. } | Self::Maintenance)
     }
 
     pub fn code(&self) -> Code {
@@ -45,6 +47,7 @@ impl MissingCapability {
             Self::Filter { .. } => Code::FilterMissing,
             Self::Radius | Self::AccountingServers { .. } => Code::RadiusMissing,
             Self::AccessReplies { .. } | Self::AccountingReplies { .. } => Code::RadiusUnreachable,
+            Self::Maintenance => Code::Maintenance,
             Self::Unknown => Code::MemberUnhealthy,
         }
     }
@@ -57,7 +60,7 @@ impl MissingCapability {
             Self::AccountingReplies { group } | Self::AccountingServers { group } => {
                 format!("accounting {group}")
             }
-            Self::Radius | Self::Unknown => String::new(),
+            Self::Radius | Self::Maintenance | Self::Unknown => String::new(),
         };
         self.code().about(subject, self.text(who))
     }
@@ -87,6 +90,9 @@ impl MissingCapability {
                 "{subject} has no accounting server in the RADIUS server group \"{group}\", and keeps the \
                  records for a member that has one; add the [[radius]] section to its configuration and \
                  run \"holdfast reload\""
+            ),
+            Self::Maintenance => format!(
+                "{subject} is in maintenance; end it with \"holdfast cluster maintenance NODE --end\""
             ),
             Self::Unknown => format!("{subject} cannot do all of its work; run \"holdfast status\" on it"),
         }

@@ -24,6 +24,27 @@ pub(crate) fn status(node: &NodeArgs, format: ListFormat) -> Result<(), CliError
     ListPrinter::new(format, "member", columns(), row).all(&status.nodes)
 }
 
+/// Returns the ID of the member with this ID or name.
+pub(super) fn member_id(node: &NodeArgs, member: &str) -> Result<NodeId, CliError> {
+    if let Ok(id) = member.parse() {
+        return Ok(id);
+    }
+    let Reply::Cluster(status) = request_reply(node, Request::Cluster { operation: ClusterOperation::Show })?
+    else {
+        return Err(unexpected_reply());
+    };
+    let named = status.nodes.iter().filter(|it| !it.name.is_empty());
+    match Vec::from_iter(named.clone().filter(|it| it.name.eq_ignore_ascii_case(member)))[..] {
+        [only] => Ok(only.id),
+        _ => {
+            let known = String::from_iter(named.map(|it| format!("; node {} is {}", it.id, it.name)));
+            Err(CliError::Usage(format!(
+                "no single [[member]] has the name {member:?}, so give its ID{known}"
+            )))
+        }
+    }
+}
+
 /// Sends a cluster command, and prints the resulting cluster status.
 pub(crate) fn send_command(node: &NodeArgs, operation: ClusterOperation, json: bool) -> Result<(), CliError> {
     send_request(node, Request::Cluster { operation }, json)
@@ -117,6 +138,8 @@ fn row(node: &NodeStatus) -> [String; 12] {
         (_, false, false) => "",
     };
     let state = match node.state.as_str() {
+        "silent" if node.maintenance => "maintenance, down",
+        "alive" if node.maintenance => "maintenance",
         "silent" => "unresponsive",
         _ if matches!(node.health.as_str(), "stalling" | "hung") => &node.health,
         state => state,

@@ -68,7 +68,7 @@ fn create(SetupArgs { dir, mut plan, tunnel_secret_file, .. }: SetupArgs) -> Res
     }
     let mut secret = password_input::from_file_or_env(tunnel_secret_file.as_deref(), SECRET_VARIABLE)?;
     if !plan.missing().is_empty() && std::io::stdin().is_terminal() {
-        questions::ask(&mut plan)?;
+        questions::ask(&mut plan, std::io::stdin().lock())?;
         if secret.is_none() {
             secret = password_input::read_from_terminal("Tunnel secret (nothing for a random one): ")?
                 .filter(|it| !it.is_empty());

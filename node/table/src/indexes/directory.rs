@@ -49,6 +49,7 @@ use crate::indexes::coa_index::CoaIndex;
 use crate::indexes::customer_lines::CustomerLines;
 use crate::indexes::pseudowires::PseudowireIndex;
 use crate::indexes::quotas::QuotaIndex;
+use crate::indexes::service_counts::ServiceCounts;
 use crate::indexes::session_counts::SessionCounts;
 use crate::indexes::tunnel_ids::TunnelIdAllocator;
 use crate::indexes::undecodable::UndecodableRows;
@@ -192,6 +193,7 @@ pub struct TunnelSessionIndex {
     users: UserIndex,
     coa: CoaIndex,
     counts: SessionCounts,
+    services: ServiceCounts,
     profiles: DashMap<Arc<str>, LacProfileUsage>,
     /// The number of tunnels on each shard, including those whose SCCRQ is still being processed. A single
     /// lock, held briefly once per tunnel, keeps two concurrent placements from picking the same shard.
@@ -579,6 +581,10 @@ impl TunnelSessionIndex {
     /// The numbers of sessions by tunnel and state.
     pub fn census(&self) -> &SessionCounts {
         &self.counts
+    }
+
+    pub fn services(&self) -> &ServiceCounts {
+        &self.services
     }
 
     /// Returns the traffic that this process has counted for a live or ended session.

@@ -38,5 +38,8 @@ impl ServiceCounts {
 
 fn service(row: &SessionRow) -> Option<(&str, &[u8])> {
     let user = row.user().filter(|_| ["open", "forwarded"].contains(&state(row)))?;
-    Some((&row.grant.service.policy, &user[user.iter().rposition(|byte| *byte == b'@').unwrap_or(user.len())..]))
+    Some((
+        &row.grant.service.policy,
+        &user[user.iter().rposition(|byte| *byte == b'@').unwrap_or(user.len())..],
+    ))
 }

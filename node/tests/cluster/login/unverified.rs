@@ -137,6 +137,23 @@ impl Bed {
 }
 
 #[test]
+fn billing_releases_a_rejected_line_without_ending_the_verified_session_of_its_name() {
+    let mut bed = Bed::start("first");
+    let [proper, first, second] = [("right", "a"), ("wrong", "b"), ("wrong", "c")].map(|(password, line)| {
+        bed.lac.lac.line.calling_number = Some(line.into());
+        bed.dial("office", password).expect("online")
+    });
+    let by_name = |it: &mut Builder| _ = it.text(attribute::USER_NAME, "office");
+    let by_line = |it: &mut Builder| by_name(it.text(attribute::CALLING_STATION_ID, "b"));
+    assert_eq!(bed.order(Code::DISCONNECT_REQUEST, by_line), Code::DISCONNECT_ACK);
+    bed.until_over(first);
+    assert_eq!([proper, second].map(|call| bed.session(call).state), ["open"; 2]);
+    // A claim does not shield the user from a request for the name alone.
+    assert_eq!(bed.order(Code::DISCONNECT_REQUEST, by_name), Code::DISCONNECT_ACK);
+    [proper, second].into_iter().for_each(|call| bed.until_over(call));
+}
+
+#[test]
 fn a_claimed_name_gets_nothing_of_its_user_and_does_not_disturb_that_user() {
     let mut bed = Bed::start("first");
     let claimed = bed.dial("office", "wrong").expect("online");

@@ -64,8 +64,9 @@ fn survivor_says_what_it_still_serves_and_shows_a_page_after_a_power_cut() {
     assert!(it.forwards());
     let page = it.client.get("/").text;
     assert_shows(&page, &["This node keeps established sessions online", "Sessions, last known"]);
-    let own_row = page.split("<th scope=\"row\">1</th>").nth(1).and_then(|rest| rest.split("</tr>").next());
-    assert!(own_row.is_some_and(|row| row.ends_with(">1</td>")), "its sessions: {own_row:?}");
+    let own_row =
+        page.split("<th scope=\"row\"><bdi>1</bdi></th>").nth(1).and_then(|rest| rest.split("</tr>").next());
+    assert!(own_row.is_some_and(|row| row.ends_with(">1</bdi></td>")), "its sessions: {own_row:?}");
     it.cluster.until("the timeline has it", || it.events().iter().any(|event| event["code"] == "no_quorum"));
     assert!(!it.client.get("/timeline").text.to_lowercase().contains("other nodes own"));
     assert!(!text(&it.cluster.holdfast(&["why", "257", "--config", "1.toml"]).stdout).contains("nothing is"));
@@ -95,6 +96,24 @@ fn failed_logins_are_counted_in_full() {
     });
     let page = HttpClient::with_token(&cluster, 1, "read").get("/line?who=stranger");
     assert_shows(&page.text, &["38 times in a row"]);
+}
+
+#[test]
+fn why_points_a_cpe_that_asks_for_multilink_to_bonding() {
+    let cluster = TestCluster::new();
+    configure(&cluster, &[1], "");
+    let (_node, lac) = (cluster.start(1), LacThread::new(&cluster, 1, 1));
+    lac.with(|caller| {
+        let [asking, _] = [1, 2].map(|call| caller.place_call(call));
+        // An LCP Configure-Request with an MRRU.
+        caller.lac.call(asking).client.out.push(vec![0xff, 3, 0xc0, 0x21, 1, 99, 0, 8, 17, 4, 5, 220]);
+    });
+    let client = HttpClient::with_token(&cluster, 1, "read");
+    let is_named = ["257", "258"].map(|user| {
+        client.session(&cluster, user);
+        text(&cluster.holdfast(&["why", user, "--config", "1.toml"]).stdout).contains("multi_line = \"bond\"")
+    });
+    assert_eq!(is_named, [true, false]);
 }
 
 #[test]

@@ -124,6 +124,8 @@ async fn cluster(web: WebStateExtractor) -> Result<Json<ClusterStatus>> {
 enum ClusterAction {
     Drain,
     Undrain,
+    BeginMaintenance,
+    EndMaintenance,
     Rebalance,
     Add,
     Remove,
@@ -137,7 +139,7 @@ struct ClusterChange {
     node: Option<u64>,
 }
 
-/// Move tunnel groups, or add or remove a member
+/// Move tunnel groups, begin or end a maintenance, or add or remove a member
 #[utoipa::path(post, path = "/cluster/change", tag = "cluster", security(("token" = ["operate"])), request_body = ClusterChange,
     responses((status = 200, description = "The cluster after the change.", body = ClusterStatus)))]
 async fn change_cluster(
@@ -148,6 +150,8 @@ async fn change_cluster(
     let operation = match (change.action, change.node.map(NodeId::new)) {
         (ClusterAction::Drain, Some(node)) => ClusterOperation::Drain { node },
         (ClusterAction::Undrain, Some(node)) => ClusterOperation::Undrain { node },
+        (ClusterAction::BeginMaintenance, Some(node)) => ClusterOperation::BeginMaintenance { node },
+        (ClusterAction::EndMaintenance, Some(node)) => ClusterOperation::EndMaintenance { node },
         (ClusterAction::Add, Some(node)) => ClusterOperation::Add { node },
         (ClusterAction::Remove, Some(node)) => ClusterOperation::Remove { node },
         (ClusterAction::Rebalance, None) => ClusterOperation::Rebalance,

@@ -1,9 +1,11 @@
 //! API routes that list sessions, tunnels, LACs, sites and pseudowires.
 
 use axum::Json;
+use axum::http::Uri;
 use holdfast_api::frontend::top_sessions::{Order, TopSessionsCollector};
 use holdfast_api::{
-    EthernetInfo, LacInfo, Page, SessionInfo, SiteInfo, TunnelInfo, TunnelOrSessionId, WorstLine,
+    EthernetInfo, LacInfo, Page, SessionInfo, SessionSelection, SiteInfo, TunnelInfo, TunnelOrSessionId,
+    WorstLine,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -11,7 +13,7 @@ use utoipa_axum::routes;
 
 use super::{ApiRouter, Audit, WebStateExtractor};
 use crate::access_control::limited_tokens::Realms;
-use crate::error::{Query, RequestFailure, Result};
+use crate::error::{Query, RequestFailure, Result, split_query};
 
 /// The default number of items per page.
 const LIMIT_DEFAULT: usize = 100;
@@ -63,20 +65,31 @@ struct SessionsQuery {
 
 /// List, search and sort sessions
 ///
-/// Without `sort`, the sessions are in the order of their IDs.
-#[utoipa::path(get, path = "/sessions", tag = "subscribers", security(("token" = ["read"])), params(SessionsQuery),
+/// Without `sort`, the sessions are in the order of their IDs. The conditions from `pool` on select online subscribers, and
+/// cannot be combined with `user`, `find`, `sort` or a token that is limited to realms.
+#[utoipa::path(get, path = "/sessions", tag = "subscribers", security(("token" = ["read"])), params(SessionsQuery, SessionSelection),
     responses((status = 200, description = "A page of sessions.", body = ListPage<SessionInfo>)))]
 async fn sessions(
     web: WebStateExtractor,
     audit: Audit,
     Realms(realms): Realms,
-    Query(query): Query<SessionsQuery>,
+    uri: Uri,
 ) -> Result<Json<ListPage<SessionInfo>>> {
+    let (query, selection): (SessionsQuery, SessionSelection) =
+        split_query(&uri, &["user", "find", "sort", "after", "limit"])?;
     let (backend, limit, user) = (web.backend(), limit(query.limit)?, query.user.as_deref());
     if (user.is_some() && query.find.is_some()) || (query.sort.is_some() && query.after.is_some()) {
         return Err(RequestFailure::bad_request("user cannot be combined with find, nor sort with after"));
     }
     let page = match (realms, &query.find, query.sort) {
+        (None, None, None) if user.is_none() && !selection.is_empty() => {
+            backend.select(&selection, query.after, limit).await?
+        }
+        _ if !selection.is_empty() => {
+            return Err(RequestFailure::bad_request(
+                "a selector cannot be combined with user, find, sort or a reseller's token",
+            ));
+        }
         (Some(view), who, order) => view.sessions(who.as_deref(), user, order, query.after, limit).await?,
         (None, None, None) => backend.sessions(user, query.after, limit).await?,
         (None, Some(who), None) => backend.find_page(who, query.after, limit).await?,

@@ -11,9 +11,10 @@ use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use holdfast_api::frontend::LocalNode;
-use holdfast_api::frontend::paced_bulk_disconnect::{DisconnectRate, LacTunnelsAndSessions, Progress};
+use holdfast_api::frontend::paced_bulk_disconnect::{BulkDisconnect, DisconnectRate, Progress, Scope};
 use holdfast_api::{
-    ApiBackend, ApiError, Condition, ErrorCode, OperatorAction, PastCall, SessionInfo, TraceLine,
+    ApiBackend, ApiError, Condition, ErrorCode, OperatorAction, PastCall, SessionInfo, SessionSelection,
+    TraceLine,
 };
 use holdfast_config::Role;
 use holdfast_daemon::queries::web_queries::CallNotification;
@@ -46,7 +47,11 @@ const RATE_DEFAULT: &str = "20/s";
 type Problems = BTreeMap<(u64, String, String), Condition>;
 
 pub(super) fn routes() -> ApiRouter {
-    ApiRouter::new().routes(routes!(events)).routes(routes!(trace)).routes(routes!(disconnect_lac))
+    ApiRouter::new()
+        .routes(routes!(events))
+        .routes(routes!(trace))
+        .routes(routes!(disconnect_lac))
+        .routes(routes!(disconnect_sessions))
 }
 
 /// The `data` of a server-sent event: an object with one key, which is also the event's name.
@@ -65,9 +70,9 @@ enum StreamEvent {
     Missed(u64),
     /// A line of a trace.
     Trace(Box<TraceLine>),
-    /// The disconnection of a LAC is under way.
+    /// A paced disconnection is under way.
     Progress(Progress),
-    /// The disconnection of a LAC is complete.
+    /// A paced disconnection is complete.
     Done(Progress),
     /// The stream ends because of an error.
     Failed(ApiError),
@@ -293,6 +298,9 @@ struct LacDisconnect {
     lac: String,
     /// Such as `600/min` or `5000/h`; at most `50/s`. The default is `20/s`.
     rate: Option<String>,
+    /// Only count the sessions, as `left` of the event `done`.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 /// Disconnect the sessions of a LAC one by one, and then close its tunnels
@@ -306,16 +314,59 @@ async fn disconnect_lac(
     stream: StreamPermit,
     Body(request): Body<LacDisconnect>,
 ) -> Result<Response> {
+    disconnect_paced(&web, stream, Scope::Lac(request.lac), request.rate, request.dry_run).await
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct SelectionDisconnect {
+    /// At least one condition.
+    select: SessionSelection,
+    /// As for `/disconnect-lac`.
+    rate: Option<String>,
+    /// Only count the sessions, as `left` of the event `done`.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// Disconnect selected sessions one by one
+///
+/// The events are those of `/disconnect-lac`. `GET /sessions` takes the same conditions.
+#[utoipa::path(post, path = "/disconnect-sessions", tag = "subscribers", security(("token" = ["operate"])), request_body = SelectionDisconnect,
+    responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
+async fn disconnect_sessions(
+    web: WebStateExtractor,
+    stream: StreamPermit,
+    Body(request): Body<SelectionDisconnect>,
+) -> Result<Response> {
+    disconnect_paced(&web, stream, Scope::Selection(request.select.into()), request.rate, request.dry_run)
+        .await
+}
+
+async fn disconnect_paced(
+    web: &WebState,
+    stream: StreamPermit,
+    scope: Scope,
+    rate: Option<String>,
+    is_dry_run: bool,
+) -> Result<Response> {
     let rate: DisconnectRate =
-        request.rate.as_deref().unwrap_or(RATE_DEFAULT).parse().map_err(RequestFailure::bad_request)?;
+        rate.as_deref().unwrap_or(RATE_DEFAULT).parse().map_err(RequestFailure::bad_request)?;
     let slot = web.limits.lac_disconnects.open_stream(&stream.caller.account.name)?;
     let mut node = LocalNode(web.backend().clone());
-    let selection = LacTunnelsAndSessions::of_lac(&mut node, &request.lac).await?;
-    let action = OperatorAction::disconnect_lac(&request.lac).by(&stream.caller.account.name);
-    web.backend().record_action(action, None);
+    let selection = BulkDisconnect::of(&mut node, scope, drop).await?;
+    let before = Progress { left: selection.sessions.len() as u64, ..Progress::default() };
+    if is_dry_run {
+        return Ok(stream.run(slot, |events| async move { events.send(StreamEvent::Done(before)).await }));
+    }
+    let action = match &selection.scope {
+        Scope::Lac(lac) => OperatorAction::disconnect_lac(lac),
+        Scope::Selection(selection) => OperatorAction::disconnect_selection(selection),
+    };
+    web.backend().record_action(action.by(&stream.caller.account.name), None);
     Ok(stream.run(slot, |events| async move {
         let report = |progress| events.try_send(StreamEvent::Progress(progress));
-        report(Progress { left: selection.sessions.len() as u64, ..Progress::default() });
+        report(before);
         let outcome = selection.disconnect(&mut node, rate, std::future::pending(), report).await;
         events.send(outcome.map_or_else(StreamEvent::Failed, StreamEvent::Done)).await;
     }))

@@ -138,6 +138,8 @@ fn nodes(cluster: &ClusterStatus) -> Markup {
     ];
     let row = |node: &NodeStatus| {
         let state = match (node.state.as_str(), node.health.as_str()) {
+            ("alive", _) if node.maintenance => StatusColour::Doubtful.badge("maintenance"),
+            _ if node.maintenance => StatusColour::Doubtful.badge("maintenance, down"),
             ("alive", "well" | "unsteady" | "") => StatusColour::Good.badge("up"),
             ("alive", health) => StatusColour::Doubtful.badge(health),
             ("frozen", _) => StatusColour::Bad.badge("frozen"),

@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_host::process::WAIT_TIMEOUT;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::Node;
-use holdfast_lab::cluster::topology::ChaosLab;
+use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab, POOL};
+use holdfast_lab::error::expect_that;
 use nix::sys::signal::Signal;
 use rand::RngExt;
 
@@ -107,6 +109,33 @@ pub(super) fn drain(fixture: &mut ChaosFixture) -> Result<()> {
         }
     }
     Ok(())
+}
+
+pub(super) fn maintenance(fixture: &mut ChaosFixture) -> Result<()> {
+    let id = fixture.owner()?;
+    let is_routed = |bed: &ChaosLab| -> Result<bool> {
+        Ok(bed.router(1).nodes_for(&ANYCAST.to_string())?.contains(&id) || bed.nodes_for(POOL)?.contains(&id))
+    };
+    fixture.measure_event_under_load(CALL_RATE, |bed| {
+        move_groups(bed, "maintenance", id, |groups| groups == 0)?;
+        holdfast_host::wait::wait_until("the routers avoid the node", WAIT_TIMEOUT, || Ok(!is_routed(bed)?))
+    })?;
+    fixture.measure_event_under_load(CALL_RATE, |bed| {
+        bed.node(id)?.kill()?;
+        bed.node(id)?.spawn()?;
+        // Long enough for it to catch up, and for BGP to come up.
+        for _ in 0..100 {
+            expect_that(!is_routed(bed)?, || "the restarted node has announced its routes".to_owned())?;
+            std::thread::sleep(Duration::from_millis(150));
+        }
+        Ok(())
+    })?;
+    let reason = fixture.bed.node(id)?.unready_reason()?;
+    expect_that(reason.contains("in maintenance") && !reason.contains("BIRD"), || reason.clone())?;
+    fixture.measure_event_under_load(CALL_RATE, |bed| {
+        bed.node(id)?.run_cli(&["cluster", "maintenance", &id.to_string(), "--end"]).map(drop)
+    })?;
+    fixture.restore()
 }
 
 /// Runs `cluster drain` or `cluster undrain`, and waits until the node's group count satisfies `wanted`.

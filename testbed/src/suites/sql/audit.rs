@@ -18,7 +18,7 @@ pub(super) const LONG_TESTS: &[Test] = &[Test {
     run: same_verdicts,
 }];
 
-const MANUAL: &str = include_str!("../../../../docs/migration.md");
+pub(super) const MANUAL: &str = include_str!("../../../../docs/migration.md");
 const USERS: usize = 200;
 
 type Row = (&'static str, &'static str, &'static str);

@@ -54,6 +54,7 @@ pub(super) enum Row {
 
 /// Nodes and their LACs are named by their index.
 pub(super) struct Isp {
+    pub program: std::path::PathBuf,
     pub nodes: Vec<NodeUnderTest>,
     pub carriers: Vec<Carrier>,
     pub radius: FreeRadius,
@@ -75,8 +76,15 @@ impl Isp {
         ))?;
         let certificates = cleanup::temporary_dir("holdfast-sql-").map_err(Error::unmet)?;
         let nodes = start_nodes(program, setup, &certificates.path().join("pki"))?;
-        let mut isp =
-            Self { nodes, carriers: Vec::new(), radius, database, namespace, _certificates: certificates };
+        let mut isp = Self {
+            program: program.to_owned(),
+            nodes,
+            carriers: Vec::new(),
+            radius,
+            database,
+            namespace,
+            _certificates: certificates,
+        };
         isp.until("an Accounting-On", true, |isp| Ok(!isp.radius.accounting().is_empty()))?;
         for node in 0..isp.nodes.len() {
             if setup.nodes > 1 {

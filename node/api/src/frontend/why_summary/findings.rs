@@ -50,6 +50,11 @@ pub(crate) fn check_session(session: &SessionInfo) -> Vec<DiagnosisFinding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let mut findings = check_tunnels(session, &diagnosis);
     findings.extend(unverified(session));
+    findings.extend(diagnosis.wants_multilink.then(|| {
+        let text = "The CPE has asked for multilink PPP, which Holdfast does not support, so this line works on its own. \
+            To combine a customer's lines, use bonding: a [[policy]] with multi_line = \"bond\".";
+        DiagnosisFinding::caveat(text.to_owned())
+    }));
     findings.extend(super::quota::used_up(session));
     findings.extend(check_filters(session, &diagnosis));
     findings.extend(super::ipv6::findings(session, &diagnosis.ipv6));

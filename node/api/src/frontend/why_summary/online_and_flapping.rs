@@ -62,6 +62,9 @@ pub(super) fn summarize_online(
     }
     let diagnosis = session.diagnosis.iter().filter(|_| report.sessions_total <= 1);
     summary.notes.extend(diagnosis.flat_map(|diagnosis| super::ipv6::notes(session, &diagnosis.ipv6)));
+    if let Some(rest) = session.placement.strip_prefix("the ").filter(|_| report.sessions_total <= 1) {
+        summary.notes.push(format!("The {rest}."));
+    }
     summary.notes.extend(super::sources::rate_notes(&report.sessions));
     summary.notes.extend(super::quota::notes(&report.sessions));
     let line = line_quality(session).filter(|_| report.sessions_total <= 1);

@@ -178,7 +178,7 @@ fn online_session_reports_node_problems_and_repeated_disconnects() {
         report.sessions = vec![healthy()];
         report.past = (1..=4).map(|hour| call(hour * 60, "line", "the line was lost")).collect();
     });
-    assert_fault_and_note(&summary, "side line", "disconnected 4 times in the last 24 hours");
+    assert_fault_and_note(&summary, "the line, or", "disconnected 4 times in the last 24 hours");
 }
 
 #[test]

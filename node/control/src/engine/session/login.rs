@@ -93,6 +93,7 @@ impl SessionEngine {
                 user: switching.user().to_vec(),
                 problem: None,
                 ipv6: Default::default(),
+                wants_multilink: false,
             });
         }
         let state = self.login.as_ref().map(|login| &login.state);

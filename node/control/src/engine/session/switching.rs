@@ -113,7 +113,7 @@ impl SessionEngine {
             self.clear_switched(&reason::of(Why::OnwardCleared, ""), row.user().unwrap_or_default());
             return true;
         }
-        let user = proxy.and_then(|proxy| proxy.authen_name.as_deref());
+        let user = proxy.and_then(|proxy| proxy.authen_name.as_deref()).filter(|name| !name.is_empty());
         let Some((targets, grant)) = self.configured_targets(user) else {
             return false;
         };
@@ -186,7 +186,8 @@ impl SessionEngine {
         let tunnel = shared.directory.tunnel(self.tunnel);
         let lac = tunnel.as_ref().map_or("", |tunnel| tunnel.profile_in(&config));
         let forward = config.forward(lac, user)?;
-        Some((TargetLns::for_forward(forward), default_grant(&config, lac, user.unwrap_or_default())))
+        let grant = forward.is_accounted().then(|| default_grant(&config, lac, user.unwrap_or_default()));
+        Some((TargetLns::for_forward(forward), grant.unwrap_or_default()))
     }
 
     /// Switches a session whose PPP negotiation has begun here.

@@ -76,7 +76,7 @@ pub(crate) async fn next_request(
             owns_groups: published.own_groups().next().is_some(),
             health: progress.map_or(Health::Well, |progress| progress.condition().health),
             is_unfit: members.is_unfit(published.me()),
-            is_held_down: members.fitness().is_held_down(),
+            is_held_down: published.is_in_maintenance(published.me()) || members.fitness().is_held_down(),
             is_resetting_links: members.is_resetting_links(),
             has_unowned_groups: Group::all().any(|group| published.owner(group) == NodeId::NONE),
         };

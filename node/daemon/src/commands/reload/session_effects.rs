@@ -110,7 +110,7 @@ impl Comparison<'_> {
 
     fn service(&mut self, row: &SessionRow) {
         let service = &row.grant.service;
-        for name in policy_names(&service.policy) {
+        for name in holdfast_aaa::policy::stored_names(&service.policy) {
             let Some((old, new)) = self.policies.get(name).copied() else { continue };
             for effect in policy_effects(old, new) {
                 self.note(format_args!("policy {name}"), effect);
@@ -137,7 +137,8 @@ impl Comparison<'_> {
                 .numbers
                 .map(|number| config.aggregates.get(usize::from(number).checked_sub(1)?))
         });
-        let removed = policy_names(policy).find(|name| matches!(self.policies.get(name), Some((_, None))));
+        let removed = holdfast_aaa::policy::stored_names(policy)
+            .find(|name| matches!(self.policies.get(name), Some((_, None))));
         for pair in before.into_iter().zip(after) {
             match (pair, removed) {
                 ((Some(old), _), Some(policy)) if old.policies.iter().any(|it| it == policy) => {
@@ -162,7 +163,8 @@ impl Comparison<'_> {
         let both = [(self.old, lacs[0]), (self.new, lacs[1])];
         match both.map(|(config, lac)| config.forward(lac, Some(user))) {
             [None, None] => {}
-            [old, new] if old == new => return,
+            // A new share changes nothing for those who remain in it.
+            [Some(old), Some(new)] if old.switches_like(new) => return,
             [_, Some(new)] => {
                 return self
                     .note(format_args!("forward {}", new.name), "the section applies from the next login");
@@ -225,11 +227,6 @@ impl Comparison<'_> {
             _ => {}
         }
     }
-}
-
-/// A session with one policy for each direction has both names, as `UP/DOWN`.
-fn policy_names(stored: &str) -> impl Iterator<Item = &str> {
-    std::iter::once(stored).chain(stored.split_once('/').into_iter().flat_map(<[&str; 2]>::from))
 }
 
 fn policy_effects(old: &PolicyConfig, new: Option<&PolicyConfig>) -> Vec<&'static str> {

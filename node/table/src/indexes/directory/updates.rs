@@ -236,6 +236,7 @@ impl TunnelSessionIndex {
         let (names, row) = (session_match::identifier_hashes(&facts.row), facts.row.clone());
         let user = online_user(&row);
         let before = self.sessions.insert(session, Box::new(facts));
+        self.services.replace(before.as_ref().map(|before| &*before.row), Some(&row));
         self.counts.replace(session.0, before.as_ref().map(|before| &*before.row), Some(&row));
         let names_before = before.as_ref().map(|before| session_match::identifier_hashes(&before.row));
         self.coa.replace(session, &names_before.unwrap_or_default(), &names);
@@ -279,6 +280,7 @@ impl TunnelSessionIndex {
         self.quotas.end(session, removed.as_ref().and_then(|(_, entry)| entry.row.user()));
         let (_, before) = removed?;
         self.session_count_changed(session.0, &before.row, false);
+        self.services.replace(Some(&before.row), None);
         self.counts.replace(session.0, Some(&before.row), None);
         self.coa.replace(session, &session_match::identifier_hashes(&before.row), &[]);
         self.users.replace(session, before.user(), &[]);
