@@ -139,14 +139,6 @@ impl Judge<'_> {
                 return Some(profile);
             }
             Err(_) if is_explained => {}
-            Err(Failure::Login(Refusal::MppeKeys)) => {
-                self.findings.add(
-                    user,
-                    NotJudged,
-                    "MPPE needs keys, which the server derives only for MS-CHAPv2",
-                    "",
-                );
-            }
             Err(Failure::Login(Refusal::Network(AssignmentError::Network { net, why }))) => {
                 self.findings.add(
                     user,

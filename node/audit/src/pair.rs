@@ -11,6 +11,9 @@ const NOT_SENT: &str = "auth-type expiration login-time simultaneous-use pool-na
     timestamp request-authenticator password ms-chap2-success ms-chap-mppe-keys ms-mppe-send-key ms-mppe-recv-key \
     message-authenticator proxy-state event-timestamp";
 
+/// A report must not show who is the target of a lawful intercept.
+const INTERCEPT: [&str; 4] = ["erx-li-", "erx-med-", "huawei-li-", "alc-li-"];
+
 #[derive(Clone, Debug)]
 pub(crate) struct Pair {
     pub attribute: Rc<Attribute>,
@@ -81,6 +84,7 @@ impl Attribute {
         let lower = name.to_ascii_lowercase();
         let is_internal = NOT_SENT.split_ascii_whitespace().any(|it| it == lower)
             || lower.starts_with("packet-")
+            || INTERCEPT.iter().any(|start| lower.starts_with(start))
             || (lower.ends_with("-password") && !lower.contains("tunnel"));
         let meaning = match () {
             () if lower == "fall-through" => Meaning::FallThrough,

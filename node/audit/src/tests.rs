@@ -102,7 +102,8 @@ fn each_kind_of_reply_gets_its_verdict_and_cause() {
         ("Filter-Id = \"%{sql:SELECT 1}\"", NotJudged, "computes Filter-Id"),
         ("Filter-Id == gold", NotJudged, "operator"),
         ("Framed-IP-Address = host.example", NotJudged, "not an IPv4 address"),
-        ("MS-MPPE-Encryption-Policy = Encryption-Required", NotJudged, "MS-CHAPv2"),
+        ("MS-MPPE-Encryption-Policy = Encryption-Required", Same, ""),
+        ("Cisco-AVPair += li-action=1, Cisco-AVPair += md-port=5000, ERX-LI-Action = on", Same, ""),
     ];
     for (reply, verdict, cause) in replies {
         let report = judged(of_users(&format!("ann Cleartext-Password := \"hunter2\"\n\t{reply}\n")), "");

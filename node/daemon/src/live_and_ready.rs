@@ -10,6 +10,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::tunnel::CallRefusal;
 use holdfast_members::Members;
+use holdfast_members::fitness::MissingCapability;
 use holdfast_monitoring::http::MonitoringSource;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
@@ -81,6 +82,7 @@ pub(crate) fn membership_reasons(shared: &NodeHandles) -> Vec<String> {
     let is_idle = |members: &&Members| members.is_removed(node) || published.own_groups().next().is_none();
     let without_groups = members.filter(is_idle).map(|members| match () {
         () if members.is_removed(node) => "this node was removed from the cluster".to_owned(),
+        () if published.is_in_maintenance(node) => MissingCapability::Maintenance.text("this node"),
         () if rolling_restart::awaits_share(members) => {
             "this node owns no tunnel groups yet; it takes its share by itself once it is healthy, which after a failure \
              takes at least a minute"

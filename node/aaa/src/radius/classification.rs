@@ -7,7 +7,7 @@
 use std::str::FromStr;
 
 use holdfast_config::radius_attributes::dictionary::attribute;
-use holdfast_config::radius_attributes::dictionary::vendor::{CISCO, cisco};
+use holdfast_config::radius_attributes::dictionary::vendor::{CISCO, ERX, HUAWEI, NOKIA, cisco};
 use holdfast_config::radius_attributes::table::{self, INTERFACE_CONFIG};
 use holdfast_config::radius_attributes::{Action, AttributeName, TunnelAttribute, UnsupportedRestriction};
 
@@ -89,6 +89,18 @@ impl<'a> ClassifiedAttribute<'a> {
         let is_void = whole.value.is_empty() && !matches!(action, Action::Tunnel(_));
         let (action, effect) = if is_void { (Action::Ignore, EMPTY) } else { (action, effect) };
         Self { name, action, effect, whole, value: Attribute { value, ..whole }, sequence: None }
+    }
+
+    /// Whether this is a part of a lawful intercept order, whose target nothing may reveal.
+    pub(crate) fn is_intercept_order(&self) -> bool {
+        let key = self.name.key().rsplit(':').next().unwrap_or_default();
+        key.starts_with("li-")
+            || key.starts_with("md-")
+            || key == "intercept-id"
+            || matches!(
+                (self.whole.vendor, self.whole.kind),
+                (Some(ERX), 58..=61) | (Some(HUAWEI), 101..=104) | (Some(NOKIA), 122..=125 | 138 | 139)
+            )
     }
 
     /// Reads a value that an attribute has in binary form, and a Cisco pair as its first word.

@@ -127,7 +127,8 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
         },
         item,
     };
-    let mut findings: Vec<AttributeResult<'a>> = items(packet).into_iter().map(finding).collect();
+    let mut findings: Vec<AttributeResult<'a>> =
+        items(packet).into_iter().filter(|item| !item.is_intercept_order()).map(finding).collect();
     let mut profile = SubscriberProfile {
         user: request.user.to_owned(),
         next: switching::read(&mut findings, request),

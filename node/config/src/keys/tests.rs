@@ -94,6 +94,7 @@ name = "far"
 host_name = "far"
 [[forward]]
 name = "next"
+percent = 50
 lacs = ["near"]
 realms = ["other.example"]
 endpoints = ["192.0.2.7"]

@@ -28,13 +28,13 @@ section! {
         lacs: Vec<String> = list().example("far").default("").public(),
         /// Switch only this [share](migration.md#move-a-share-of-the-lines) of the matching users, chosen by a hash
         /// of the user name. Lowering it switches nobody who was served here before.
-        percent: Option<u8> = number(0..=100).example("90").optional("all").since(18),
+        percent: Option<u8> = number(0..=100).example("90").optional("all").since(18).public(),
         /// With `percent`: matching users who are always switched, as patterns like those of `users`.
         always_users: Vec<Pattern> = list().example("bank-*@shop.example").default("").since(18).personal(),
         /// Matching users whom this section never switches. It overrides `always_users`.
         never_users: Vec<Pattern> = list().example("test@shop.example").default("").since(18).personal(),
         /// Whether Holdfast sends accounting records for the switched sessions. The next LNS usually sends its own.
-        accounting: Option<bool> = value().example("true").optional("`false` with `percent`, else `true`").since(18),
+        accounting: Option<bool> = value().example("true").optional("`false` with `percent`, else `true`").since(18).public(),
         /// Addresses or DNS names of 1 to 16 LNSs, tried in order until one accepts the session. The
         /// addresses of one DNS name share the load.
         endpoints: Vec<LnsAddressOrHostname> = list().example("198.51.100.1, 198.51.100.2:1701").required_elsewhere()

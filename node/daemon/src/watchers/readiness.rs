@@ -163,7 +163,7 @@ fn gather_inputs(common: &RuntimeHandles, gate: &AdmissionState, routing: &Routi
             .into_iter()
             .filter(|members| members.is_unfit(node))
             .flat_map(|members| members.lacks(node))
-            .filter(MissingCapability::affects_tunnels)
+            .filter(|missing| missing.affects_tunnels() && *missing != MissingCapability::Maintenance)
             .collect(),
         is_in_maintenance: common.table.published().is_in_maintenance(node),
         drops_sessions: check(&|members| members.fitness().is_last_resort()),

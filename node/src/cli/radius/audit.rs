@@ -79,11 +79,7 @@ pub(super) fn run(config: &Config, args: &AuditArgs) -> Result<(), CliError> {
     Err(CliError::Failure(match () {
         () if all == 0 => "the files have no user; check that each is given with the right option".to_owned(),
         () if counts.same < all => {
-            format!(
-                "{} of {} may not keep their service",
-                human::number(all - counts.same),
-                human::count(all, "user")
-            )
+            format!("{} of {} may not keep their service", all - counts.same, human::count(all, "user"))
         }
         () if counts.bad_lines > 0 => format!("{} could not be read", human::count(counts.bad_lines, "line")),
         () => return Ok(()),
@@ -167,7 +163,7 @@ fn print_causes(report: &Report, output: &mut BufferedStdout) -> Result<(), CliE
         output.line(format_args!("{}: {}", verdict.text(), human::count(users, "user")))?;
         let groups = Vec::from_iter(report.causes.iter().filter(|group| group.verdict == verdict));
         for group in groups.iter().take(CAUSES_SHOWN) {
-            output.line(format_args!("{:>9}  {}", human::number(group.users), printable(&group.cause)))?;
+            output.line(format_args!("{:>9}  {}", group.users, printable(&group.cause)))?;
             output.line(format_args!("{:>9}  such as {}", "", printable(&group.examples.join(", "))))?;
         }
         if let more @ 1.. = groups.len().saturating_sub(CAUSES_SHOWN) {

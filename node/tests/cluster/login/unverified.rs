@@ -139,12 +139,11 @@ impl Bed {
 #[test]
 fn billing_releases_a_rejected_line_without_ending_the_verified_session_of_its_name() {
     let mut bed = Bed::start("first");
-    let [proper, first, second] = [("right", "a"), ("wrong", "b"), ("wrong", "c")].map(|(password, line)| {
-        bed.lac.lac.line.calling_number = Some(line.into());
-        bed.dial("office", password).expect("online")
-    });
+    let [proper, first, second] =
+        ["right", "wrong", "wrong"].map(|password| bed.dial("office", password).expect("online"));
+    let line = bed.session(first).calling_number;
     let by_name = |it: &mut Builder| _ = it.text(attribute::USER_NAME, "office");
-    let by_line = |it: &mut Builder| by_name(it.text(attribute::CALLING_STATION_ID, "b"));
+    let by_line = |it: &mut Builder| by_name(it.text(attribute::CALLING_STATION_ID, &line));
     assert_eq!(bed.order(Code::DISCONNECT_REQUEST, by_line), Code::DISCONNECT_ACK);
     bed.until_over(first);
     assert_eq!([proper, second].map(|call| bed.session(call).state), ["open"; 2]);

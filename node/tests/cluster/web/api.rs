@@ -134,6 +134,9 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
     cluster.until("two sessions have ended", || {
         reader.get("/api/v1/sessions?find=lac-1").json()["items"].as_array().unwrap().len() == 3
     });
+    let selected = json!({ "select": { "switched": true } });
+    let none = survey.stream_events("operate", "POST /disconnect-sessions", "", selected);
+    assert_eq!(none.last().unwrap()["done"]["sessions"], 0);
     let paced = survey.stream_events(
         "operate",
         "POST /disconnect-lac",

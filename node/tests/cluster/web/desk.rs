@@ -94,7 +94,8 @@ fn line_page_stays_true_while_it_is_traced_selected_and_disconnected() {
     });
     lac.with(|caller| caller.hang_up(3));
     browser.until_shows("#verdict .badge", "Offline");
-    browser.until_shows("#calls", "carrier");
+    browser.evaluate("getSelection().removeAllRanges()");
+    cluster.until("no card is held", || browser.evaluate("!document.querySelector('.held')") == true);
     let requests = cluster.log(2).matches("request=\"GET /line\" parameters").count();
     let updates = browser.evaluate(
         "performance.getEntriesByType('resource').filter((it) => it.name.includes('/line?')).length",

@@ -105,8 +105,9 @@ fn why_points_a_cpe_that_asks_for_multilink_to_bonding() {
     let (_node, lac) = (cluster.start(1), LacThread::new(&cluster, 1, 1));
     lac.with(|caller| {
         let [asking, _] = [1, 2].map(|call| caller.place_call(call));
+        caller.until("LCP has begun", |caller| caller.lac.call(asking).client.lcp_requests > 0);
         // An LCP Configure-Request with an MRRU.
-        caller.lac.call(asking).client.out.push(vec![0xff, 3, 0xc0, 0x21, 1, 99, 0, 8, 17, 4, 5, 220]);
+        caller.lac.call(asking).client.out.insert(0, vec![0xff, 3, 0xc0, 0x21, 1, 99, 0, 8, 17, 4, 5, 220]);
     });
     let client = HttpClient::with_token(&cluster, 1, "read");
     let is_named = ["257", "258"].map(|user| {
@@ -141,7 +142,7 @@ mod long {
         assert!(!it.forwards());
         let page = it.client.get("/").text;
         assert_shows(&page, &["This node serves nobody", "cluster promote", "Sessions, last known"]);
-        assert!(!page.contains("Sessions online") && !page.contains("keeps established"), "{page}");
+        assert!(!page.contains("Sessions online") && !page.contains("keeps established sessions"), "{page}");
         assert_shows(&it.client.get("/line?who=257").text, &["was last known to be online", ">Unknown<"]);
         it.cluster
             .until("the timeline has it", || it.events().iter().any(|it| it["kind"] == "problem_worsened"));
