@@ -277,3 +277,15 @@ tests:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 28m
         exp_samples: [{labels: '{alertname="HoldfastNoLeader"}', value: 1}]
+  - name: a node in maintenance serves as the last resort
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_build_info{instance="a", id="1"}', values: '1x30'}
+      - {series: 'holdfast_member_maintenance{instance="a", member="1"}', values: '1x30'}
+      - {series: 'holdfast_tunnels{instance="a"}', values: '0x14 7x15'}
+      - {series: 'holdfast_ready{instance="a"}', values: '0x30'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 28m
+        exp_samples: [{labels: '{alertname="HoldfastNotReady"}', value: 1}]

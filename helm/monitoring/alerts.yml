@@ -2,11 +2,13 @@
 groups:
   - name: holdfast
     rules:
-      # Any member reports who is in maintenance, so this also covers a node that is down.
+      # Any member reports who is in maintenance, so this also covers a node that is down. One that serves as the last
+      # resort keeps its alerts.
       - record: instance:maintenance:active
         expr: >-
           group by (instance, pod) (label_replace(last_over_time(holdfast_build_info[7d]), "member", "$1", "id", "(.*)")
           and on (namespace, service, member) holdfast_member_maintenance == 1)
+          unless on (instance, pod) holdfast_tunnels > 0
       - alert: HoldfastNodeDown
         expr: up{job="holdfast"} == 0 unless on (instance, pod) instance:maintenance:active
         for: 1m

@@ -29,6 +29,8 @@ pub(crate) struct User {
     pub entries: Vec<usize>,
     /// Its rows of `radreply`, or its last logged reply.
     pub own: Rows,
+    /// The Unix time of that reply.
+    pub logged_at: Option<u32>,
     /// The priority and the index of each of its groups.
     pub groups: Vec<(i64, usize)>,
     pub is_in_database: bool,

@@ -20,7 +20,7 @@ use crate::merge::{Answer, Server};
 use crate::report::Verdict::{Changed, NotJudged, Rejected, Same};
 use crate::report::{Findings, Report};
 use crate::stubs::{self, Missing, Section, Stubs};
-use crate::whole_set::Assignments;
+use crate::whole_set::{Assignments, has_fixed_network};
 
 /// What an audit assumes about each login.
 #[derive(Clone, Copy, Debug)]
@@ -63,17 +63,28 @@ pub fn audit(accounts: Accounts, given: Circumstances<'_>, mut progress: impl Fn
         assignments: Assignments::default(),
     };
     for (index, (name, user)) in server.accounts.users.iter().enumerate() {
+        // The users of a section with a percentage, or without a list, are about to move here.
+        let forward = config.forward(given.lac, Some(name.as_bytes()));
+        if let Some(forward) =
+            forward.filter(|it| !user.is_nameless && it.percent.is_none() && !it.takes_any_name())
+        {
+            judge.findings.add(index, Same, format!("switched by [[forward]] {:?}", forward.name), "");
+            progress();
+            continue;
+        }
         let packet = server.answer(index).and_then(|answer| match answer {
             Answer::Accept(reply) => encode::access_accept(&reply).map(Some),
             Answer::Reject => Ok(None),
         });
         match packet {
-            Ok(Some(packet)) => {
-                let profile = judge.login(index, if user.is_nameless { "" } else { name }, &packet);
-                profile
-                    .filter(|_| !user.is_nameless)
-                    .inspect(|profile| judge.assignments.add(index, profile));
-            }
+            Ok(Some(packet)) => match judge.login(index, if user.is_nameless { "" } else { name }, &packet) {
+                Some(profile) if !user.is_nameless => judge.assignments.add(index, &profile),
+                Some(profile) if has_fixed_network(&profile) => {
+                    let cause = "the reply has a fixed network but no User-Name, so it cannot be compared with others";
+                    judge.findings.add(index, NotJudged, cause, "");
+                }
+                _ => {}
+            },
             Ok(None) => judge.findings.add(index, Same, "the server rejects the login", ""),
             Err(why) => judge.findings.add(index, NotJudged, why, ""),
         }

@@ -5,7 +5,6 @@ use std::collections::{HashMap, HashSet};
 
 use crate::accounts::{Accounts, Rows, User};
 use crate::pair::{Meaning, Operator, Pair, fall_through};
-use crate::users_file::has_auth_type;
 
 /// What each Access-Request of Holdfast has.
 const REQUEST: [(&str, &[&str]); 3] = [
@@ -15,6 +14,9 @@ const REQUEST: [(&str, &[&str]); 3] = [
 ];
 /// A user who is bound to a line logs in from that line.
 const OF_LINE: [&str; 3] = ["Calling-Station-Id", "ADSL-Agent-Circuit-Id", "ADSL-Agent-Remote-Id"];
+const OF_NAME: [&str; 4] = ["User-Name", "Suffix", "Prefix", "Realm"];
+/// Check items that fetch attributes from elsewhere.
+const ADD_TO_REPLY: [&str; 2] = ["Pool-Name", "User-Profile"];
 const BAD_LINE: &str = "a line of the user, its group or a DEFAULT entry could not be read";
 
 /// What the server would answer.
@@ -72,13 +74,20 @@ impl Server {
             if has_auth_type(&entry.checks, "reject") {
                 return Ok(Answer::Reject);
             }
+            if let Some(name) =
+                ADD_TO_REPLY.iter().find(|name| entry.checks.iter().any(|it| it.attribute.is(name)))
+            {
+                return Err(format!("{name} makes the server add to the reply"));
+            }
             if merge(&mut reply, &entry.reply)? != Some(true) {
                 break;
             }
         }
         if merge(&mut reply, &user.own)? != Some(false) {
             for group in groups() {
-                self.accounts.has_groups.ok_or("the user has a group, but no radgroupreply was given")?;
+                self.accounts
+                    .has_groups
+                    .ok_or("the user has a group, but the export of radgroupreply has not even a header")?;
                 if merge(&mut reply, &self.accounts.groups[group])? != Some(true) {
                     break;
                 }
@@ -105,6 +114,13 @@ fn same_but_for_case<'a>(names: impl Iterator<Item = (usize, &'a str)>) -> HashS
         .filter_map(|(index, name)| Some([first.insert(name.to_lowercase(), index)?, index]))
         .flatten()
         .collect()
+}
+
+/// Whether an entry with these conditions could admit a subscriber with some name.
+pub(crate) fn may_admit(checks: &[Pair]) -> bool {
+    let mut others = checks.iter().filter(|pair| !OF_NAME.iter().any(|name| pair.attribute.is(name)));
+    !has_auth_type(checks, "reject")
+        && others.all(|pair| matches(std::slice::from_ref(pair), "", false) != Ok(false))
 }
 
 /// Evaluates the conditions of an entry. `is_only` tells whether it is the user's only one.
@@ -158,4 +174,8 @@ fn merge<'a>(reply: &mut Vec<&'a Pair>, rows: &'a Rows) -> Result<Option<bool>, 
         }
     }
     Ok(fall_through(&rows.pairs))
+}
+
+fn has_auth_type(checks: &[Pair], value: &str) -> bool {
+    checks.iter().any(|pair| pair.attribute.is("Auth-Type") && pair.value.eq_ignore_ascii_case(value))
 }

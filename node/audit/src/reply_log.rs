@@ -6,7 +6,7 @@ use crate::accounts::{Accounts, Rows};
 use crate::pair::{Meaning, Operator};
 
 impl Accounts {
-    /// Reads a reply log. The last Access-Accept of each user counts.
+    /// Reads a reply log. The latest Access-Accept of each user counts.
     pub fn read_reply_log(&mut self, file: &str, text: &str) {
         let (mut record, mut start, mut nameless) = (Rows::default(), 0, HashSet::new());
         for (number, line) in (1..).zip(text.lines().chain([""])) {
@@ -39,7 +39,7 @@ impl Accounts {
         if record.pairs.is_empty() || is_other || value("Acct-Status-Type").is_some() {
             return;
         }
-        let name = value("User-Name");
+        let (name, logged_at) = (value("User-Name"), value("Timestamp").and_then(|time| time.parse().ok()));
         record.pairs.retain(|pair| pair.attribute.meaning != Meaning::NotSent);
         record.pairs.iter_mut().for_each(|pair| (pair.operator, pair.is_expanded) = (Operator::Add, false));
         // Class often identifies a single login.
@@ -50,6 +50,9 @@ impl Accounts {
             None if nameless.insert(content.collect()) => self.user(&place.to_string()),
             None => return,
         };
-        (user.own, user.is_nameless) = (record, name.is_none());
+        // Each NAS has its own log.
+        if logged_at >= user.logged_at {
+            (user.own, user.is_nameless, user.logged_at) = (record, name.is_none(), logged_at);
+        }
     }
 }

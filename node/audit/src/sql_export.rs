@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use csv::{ReaderBuilder, StringRecord, Trim};
 
 use crate::accounts::{Accounts, Rows};
-use crate::pair::{Operator, Pair, read_word};
+use crate::pair::{Meaning, Operator, Pair, read_word};
 
 /// A title may precede the header.
 const HEADER_WITHIN: usize = 20;
@@ -45,7 +45,7 @@ impl Accounts {
     /// Reads the export of a table.
     ///
     /// # Errors
-    /// The file has no header with the table's columns.
+    /// The file has no header with the table's columns, or is the export of `radcheck` or `radgroupcheck`.
     pub fn read_table(&mut self, table: Table, file: &str, text: &str) -> Result<(), String> {
         let mut lines = text.split_inclusive('\n');
         let (mut rest, mut line) = (text, 0);
@@ -53,7 +53,7 @@ impl Accounts {
             (rest, line) = (&rest[header.len()..], line + 1);
             Layout::of(table, header)
         });
-        self.has_groups |= table == Table::GroupReply;
+        self.has_groups |= table == Table::GroupReply && layout.is_some();
         let Some(layout) = layout else {
             // MariaDB writes no header for an empty table.
             let columns = table.columns().0.join(", ");
@@ -65,7 +65,13 @@ impl Accounts {
         while !rest.is_empty() {
             (rest, line) = self.read_rows(table, &layout, file, rest, line);
         }
-        Ok(())
+        let pairs: &mut dyn Iterator<Item = &Pair> = match table {
+            Table::Reply => &mut self.users.values().flat_map(|user| &user.own.pairs),
+            Table::GroupReply => &mut self.groups.values().flat_map(|rows| &rows.pairs),
+            Table::UserGroup => return Ok(()),
+        };
+        let is_sent = pairs.map(|pair| pair.attribute.meaning != Meaning::NotSent).max();
+        (is_sent != Some(false)).ok_or("it has only check items; export the table of replies".to_owned())
     }
 
     /// Reads rows until the end, or until a stray quote. Returns the remaining text, and how many lines precede it.

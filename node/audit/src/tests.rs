@@ -143,6 +143,7 @@ fn users_file_is_merged_in_order_and_bad_lines_cost_only_their_user() {
         DEFAULT Realm == \"b.example\", Auth-Type := Accept\n\tFramed-Pool = b\n";
     let report = judged(of_users(text), "");
     let expected = [
+        ("DEFAULT at users:2", Rejected),
         ("kept@old", Rejected),
         ("replaced@old", Same),
         ("with space", Same),
@@ -230,7 +231,31 @@ fn last_accept_of_each_user_in_a_log_counts() {
     ];
     let mut accounts = Accounts::default();
     accounts.read_reply_log("log", &log.concat());
-    assert_eq!(verdicts(&judged(accounts, "")), [("ann", Same), ("the reply at log:20", Same)]);
+    accounts.read_reply_log("older", &log[0].replace("Timestamp = 1", "Timestamp = 0"));
+    assert_eq!(verdicts(&judged(accounts, "")), [("ann", Same), ("the reply at log:20", NotJudged)]);
+}
+
+#[test]
+fn incomplete_input_is_never_the_same() {
+    let members = of_tables(["", "", "username,groupname\nann,homes\n"]);
+    assert_eq!(verdicts(&judged(members, "")), [("ann", NotJudged)]);
+    assert_eq!(verdicts(&judged(of_users("ann Pool-Name := static\n"), "")), [("ann", NotJudged)]);
+    let checks = "username,attribute,op,value\nann,Cleartext-Password,:=,hunter2\n";
+    let error = Accounts::default().read_table(Table::Reply, "t", checks).expect_err("it is radcheck");
+    assert!(error.contains("only check items"), "{error}");
+}
+
+#[test]
+fn switched_users_are_judged_only_if_they_are_about_to_move() {
+    for (keys, verdict) in
+        [("realms = ['shop']", Same), ("realms = ['shop']\npercent = 100", Rejected), ("", Rejected)]
+    {
+        let section = format!(
+            "[[forward]]\nname = 'old'\nendpoints = ['192.0.2.9']\nsecret = 'a long secret'\n{keys}\n"
+        );
+        let report = judged(of_users("ann@shop\n Filter-Id = missing\n"), &section);
+        assert_eq!(verdicts(&report), [("ann@shop", verdict)], "{keys}");
+    }
 }
 
 #[test]
@@ -244,6 +269,8 @@ fn conflicts_between_users_are_found() {
         ("route", "Framed-Route = \"203.0.113.0/28 0.0.0.0 1\"", Changed),
         ("same-route", "Framed-Route = \"203.0.113.0/28 0.0.0.0 1\"", Changed),
         ("backup-route", "Framed-Route = \"203.0.113.0/28 0.0.0.0 2\"", Same),
+        ("host", "Framed-IP-Address = 198.51.100.2", Changed),
+        ("route-to-host", "Framed-Route = \"198.51.100.2/32 0.0.0.0 1\"", Changed),
         ("line", line, Same),
         ("second-line", line, Same),
         ("first", "Framed-Pool = tiny", Changed),
@@ -253,7 +280,7 @@ fn conflicts_between_users_are_found() {
         judged(of_users(&String::from_iter(users.map(|(name, reply, _)| format!("{name}\n {reply}\n")))), "");
     assert_eq!(verdicts(&report), users.map(|(name, _, verdict)| (name, verdict)));
     assert!(report.users[0].causes[0].ends_with("(198.51.100.1/32, with same-address)"), "{report:?}");
-    assert!(report.users[9].causes[0].contains("has 1 addresses for 2 users"), "{report:?}");
+    assert!(report.users[11].causes[0].contains("has 1 addresses for 2 users"), "{report:?}");
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Reads FreeRADIUS's `users` file, as users(5) describes it.
 
 use crate::accounts::{Accounts, Entry, Rows};
-use crate::pair::{Pair, read_word};
+use crate::merge::may_admit;
+use crate::pair::read_word;
 
 impl Accounts {
     /// Reads a `users` file. `include` must read the file that a `$INCLUDE` names, with this same method.
@@ -47,8 +48,8 @@ impl Accounts {
         match name {
             Ok((name, ..)) if name == "DEFAULT" => {
                 self.defaults.push(index);
-                // It admits users who are listed nowhere, such as those of a whole realm.
-                if has_auth_type(&checks, "accept") {
+                // It may serve users who are listed nowhere, such as those whose passwords are in LDAP.
+                if may_admit(&checks) {
                     let user = self.user(&default_name.to_string());
                     (user.entries, user.is_nameless) = (vec![index], true);
                 }
@@ -60,8 +61,4 @@ impl Accounts {
         self.entries.push(Entry { checks, reply: Rows { pairs: Vec::new(), has_bad_line: result.is_err() } });
         result
     }
-}
-
-pub(crate) fn has_auth_type(checks: &[Pair], value: &str) -> bool {
-    checks.iter().any(|pair| pair.attribute.is("Auth-Type") && pair.value.eq_ignore_ascii_case(value))
 }

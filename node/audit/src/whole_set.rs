@@ -115,6 +115,12 @@ impl Assignments {
     }
 }
 
+pub(crate) fn has_fixed_network(profile: &SubscriberProfile) -> bool {
+    let mut alone = Assignments::default();
+    alone.add(0, profile);
+    !alone.claims.is_empty()
+}
+
 /// The names of the pools from which a user draws.
 fn chain<'c>(space: AddressSpace<'c>, kind: Kind, name: Option<&str>) -> BTreeSet<&'c str> {
     let default =
@@ -133,12 +139,17 @@ fn find_shared(claims: &[Claim], users: &[String], findings: &mut Findings) {
             Some(_) => other.metric == claim.metric && other.net == claim.net,
             None => other.metric.is_none() && other.net.contains(&claim.net),
         };
-        let Some(other) = widest.filter(collides) else {
-            widest = Some(claim);
-            continue;
+        let earlier = widest.filter(collides);
+        widest = earlier.or(Some(claim));
+        let routed_address = || {
+            let at = claim
+                .metric
+                .and(claims.binary_search_by_key(&(None, claim.net), |it| (it.metric, it.net)).ok());
+            at.map(|at| &claims[at])
         };
+        let Some(other) = earlier.or_else(routed_address) else { continue };
         if other.user != claim.user && (claim.line_group.is_none() || claim.line_group != other.line_group) {
-            let what = if claim.metric.is_some() { "route" } else { "address or prefix" };
+            let what = if other.metric.is_some() { "route" } else { "address or prefix" };
             for (own, other) in [(other, claim), (claim, other)] {
                 let detail = format!("{}, with {}", own.net, users[other.user]);
                 findings.add(own.user, Changed, format!("two users have the same {what}"), &detail);

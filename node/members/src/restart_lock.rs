@@ -29,7 +29,8 @@ pub(crate) struct Voter {
     pub node: NodeId,
     /// The boot ID of the member's most recently connected process.
     pub boot: Option<u64>,
-    pub is_witness: bool,
+    /// Whether it is a witness, or in maintenance.
+    pub only_votes: bool,
     pub is_stopping: bool,
     /// Why the member cannot take over from another, if it cannot.
     pub lacks: Option<&'static str>,
@@ -120,7 +121,7 @@ fn check_can_restart(node: NodeId, voters: &[Voter]) -> Result<(), String> {
     let can_go = match voters.len() {
         // A pair has no quorum during any restart, but the other node must be able to forward meanwhile.
         ..=2 => healthy().count() == others().count(),
-        all => healthy().count() > all / 2 && (own.is_witness || healthy().any(|voter| !voter.is_witness)),
+        all => healthy().count() > all / 2 && (own.only_votes || healthy().any(|voter| !voter.only_votes)),
     };
     if can_go {
         return Ok(());
@@ -146,7 +147,7 @@ mod tests {
         let voter = |number| Voter {
             node: id(number),
             boot: Some(number),
-            is_witness: false,
+            only_votes: false,
             is_stopping: false,
             lacks: None,
         };
@@ -248,7 +249,7 @@ mod tests {
         five[3].lacks = Some("has no route to the core");
         assert!(try_restart(&five, 1).is_err());
         let mut with_witnesses = voters(3);
-        (with_witnesses[1].is_witness, with_witnesses[2].is_witness) = (true, true);
+        (with_witnesses[1].only_votes, with_witnesses[2].only_votes) = (true, true);
         assert_eq!(
             try_restart(&with_witnesses, 1),
             Err("no other node could serve subscribers during the restart".into())

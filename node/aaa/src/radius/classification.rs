@@ -154,7 +154,11 @@ fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<ClassifiedAttribute<'a>>
     // Some servers write a tag as text: ":1:vpdn:tunnel-id".
     let key = key.trim_start_matches(|c: char| c == ':' || c == ' ' || c.is_ascii_digit());
     let (key, sequence) = key.split_once('#').unwrap_or((key, ""));
-    let name = AttributeName::of_pair(key);
+    // Keys are logged, and a mistyped separator makes a password part of its key.
+    let name = match key.trim_end().to_ascii_lowercase().split_once("password") {
+        Some((start, rest)) if !rest.is_empty() => AttributeName::of_pair(&format!("{start}password...")),
+        _ => AttributeName::of_pair(key),
+    };
     if name.key() != INTERFACE_CONFIG {
         return items.push(ClassifiedAttribute {
             sequence: sequence.trim().parse().ok(),
@@ -216,6 +220,7 @@ mod tests {
             (b"\x01vpdn:tunnel-id=a", "vpdn:tunnel-id <a>"),
             (b":1:vpdn:tunnel-id=a", "vpdn:tunnel-id <a>"),
             (b"no value", "no value <>"),
+            (b"vpdn:l2tp-tunnel-Password hunter2", "vpdn:l2tp-tunnel-password... <>"),
         ] {
             assert_eq!(formatted_items(|b| _ = b.vendor(9, 1, pair)), [expected]);
         }

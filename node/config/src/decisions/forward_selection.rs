@@ -44,13 +44,19 @@ impl Config {
     /// Returns the first `[[forward]]` that switches a session of the profile `lac`. `user` is `None` while
     /// the user name is unknown.
     pub fn forward(&self, lac: &str, user: Option<&[u8]>) -> Option<&ForwardConfig> {
-        let Some(user) = user else {
-            let mut covering = self.forwards.iter().filter(|forward| forward.covers(lac));
-            return covering.find(|it| it.takes_any_name() || it.divides()).filter(|it| !it.divides());
-        };
+        let Some(user) = user else { return self.forward_before_name(lac).filter(|it| !it.divides()) };
         self.matching_forwards(lac, user)
             .find(|(_, decision)| decision.is_switched())
             .map(|(forward, _)| forward)
+    }
+
+    /// Whether a share of this `[[lac]]`'s logins is switched, so that a call is placed only when its user name is known.
+    pub fn places_by_name(&self, lac: &str) -> bool {
+        self.forward_before_name(lac).is_some_and(ForwardConfig::divides)
+    }
+
+    fn forward_before_name(&self, lac: &str) -> Option<&ForwardConfig> {
+        self.forwards.iter().find(|it| it.covers(lac) && (it.takes_any_name() || it.divides()))
     }
 
     /// The sections that match a login, in their order, each with its decision.
@@ -101,7 +107,8 @@ impl ForwardConfig {
         self.lacs.is_empty() || self.lacs.iter().any(|name| name == lac)
     }
 
-    fn takes_any_name(&self) -> bool {
+    /// Whether it lists neither realms nor users.
+    pub fn takes_any_name(&self) -> bool {
         self.realms.is_empty() && self.users.is_empty()
     }
 
@@ -177,5 +184,6 @@ mod tests {
             [true, false, false, true]
         );
         assert!(all.forward("any", None).is_none() && !all.forwards[0].is_accounted());
+        assert!(all.places_by_name("any"));
     }
 }

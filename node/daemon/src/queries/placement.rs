@@ -39,7 +39,12 @@ impl<'a> Placement<'a> {
     /// Whether the next login would be served elsewhere. What RADIUS would answer is unknown.
     pub(super) fn is_outdated(&self) -> bool {
         let next = self.config.forward(&self.lac, self.user).map(|forward| &*forward.name);
-        next != self.switched_by.filter(|name| !Config::is_requested_by_radius(name))
+        !self.lacks_name() && next != self.switched_by.filter(|name| !Config::is_requested_by_radius(name))
+    }
+
+    /// Whether the session was switched before PPP gave its name, on which its next place depends.
+    fn lacks_name(&self) -> bool {
+        self.user.is_none() && self.config.places_by_name(&self.lac)
     }
 
     /// Explains the placement, unless nothing but a plain match has decided it.
@@ -61,6 +66,9 @@ impl<'a> Placement<'a> {
         });
         let place = if decisive.is_some_and(|(_, it)| it.is_switched()) { "switched" } else { "served here" };
         match reason {
+            _ if self.lacks_name() => {
+                "the user name is unknown, and will decide where the next login is served".to_owned()
+            }
             _ if self.is_outdated() => {
                 format!(
                     "the next login will be {place}, because {}",

@@ -6,6 +6,7 @@ use holdfast_cluster::NodeId;
 
 use super::Voter;
 use crate::Members;
+use crate::fitness::MissingCapability;
 
 /// How many log entries a member may lag and still be considered caught up. This allows for the entries
 /// between two of its reports.
@@ -32,7 +33,7 @@ impl Members {
         let others = group.voters.iter().filter(|voter| **voter != node);
         others
             .map(|voter| self.voter(*voter, node))
-            .any(|voter| !voter.is_witness && !voter.is_stopping && voter.lacks.is_none())
+            .any(|voter| !voter.only_votes && !voter.is_stopping && voter.lacks.is_none())
     }
 
     /// Describes whether the voter `node` could stand in for `other`. A problem that both have, such as a
@@ -42,12 +43,14 @@ impl Members {
         let applied = self.applied();
         let furthest = applied.values().copied().max().unwrap_or_default();
         let behind = furthest.saturating_sub(applied.get(&node).copied().unwrap_or_default());
-        let (is_witness, reach) = (self.is_witness(node), self.reachability(node));
+        let is_in_maintenance =
+            self.is_unfit(node) && self.lacks(node).contains(&MissingCapability::Maintenance);
+        let (only_votes, reach) = (self.is_witness(node) || is_in_maintenance, self.reachability(node));
         let problem = match () {
             () if !self.is_alive(node) => Some("does not answer"),
             () if behind > BEHIND_MAX => Some("has not caught up yet"),
             () if self.health(node).is_sick() && !self.health(other).is_sick() => Some("is stalling"),
-            () if is_witness => None,
+            () if only_votes => None,
             () if self.is_full(node) && !self.is_full(other) => Some("has a full disk"),
             () if self.is_unfit(node) && !self.is_unfit(other) => Some("lacks a filter or RADIUS"),
             () if other_reach.lacs.is_sure() && !reach.lacs.is_sure() => Some("has no route to the LACs"),
@@ -57,7 +60,7 @@ impl Members {
         Voter {
             node,
             boot: self.peer_state.boot_id(node),
-            is_witness,
+            only_votes,
             is_stopping: self.has_announced_stop(node),
             lacks: problem,
         }

@@ -54,7 +54,7 @@ struct Files {
     /// Export of the table radusergroup
     #[arg(long, value_name = "FILE", requires = "radgroupreply")]
     radusergroup: Option<PathBuf>,
-    /// FreeRADIUS's reply logs in the detail format, the oldest first
+    /// FreeRADIUS's reply logs in the detail format
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["users", "radreply", "radgroupreply"])]
     detail: Vec<PathBuf>,
 }

@@ -40,6 +40,9 @@ fn maintenance_outlasts_restarts_and_is_refused_where_it_would_cost_the_quorum()
     }
     let (is_done, status) = order(2, &["rebalance"]);
     assert!(is_done && !status.contains("has not got its share") && is_out(2), "{status}");
+    // Its vote lets another member restart.
+    let (is_granted, reason) = order(2, &["turn", "--patience", "30s"]);
+    assert!(is_granted, "{reason}");
 
     stop_all(nodes, Signal::SIGKILL);
     let _others = [1, 2].map(|node| cluster.start(node));

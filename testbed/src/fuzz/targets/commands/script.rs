@@ -5,8 +5,8 @@
 use holdfast_cluster::Table;
 use holdfast_cluster::commands::{
     Acknowledge, Assign, ChangeTunnel, Command, CommandBatch, CreateTunnel, FinalTraffic, Finalize, Move,
-    PutSession, Raise, Reclaim, RemoveSession, RemoveTunnel, SessionKey, StopTime, Take, Tick, TunnelAnswer,
-    TunnelUpdate,
+    PutSession, Raise, Reclaim, RemoveSession, RemoveTunnel, SessionKey, SetMaintenance, StopTime, Take,
+    Tick, TunnelAnswer, TunnelUpdate,
 };
 use holdfast_cluster::limits::{COMMAND_VERSION, TABLE_TIME_JUMP_MAX_MS};
 use holdfast_cluster::migrate::v17::ExtensionEntry;
@@ -102,6 +102,10 @@ impl CommandSequenceBuilder {
                     (argument & bit != 0).then_some(([203, 0, 113, 0].into(), 20 + (argument >> 2 & 15)))
                 };
                 self.push(Command::change_shared_networks(network(1), network(2)));
+            }
+            13 if argument & 0x40 != 0 => {
+                let nodes = |bit: u8| Vec::from_iter((argument & bit != 0).then_some(OTHER_NODE));
+                self.push(SetMaintenance { before: nodes(1), after: nodes(2) });
             }
             13 => self.push(Assign { from: OTHER_NODE, incarnation: 1, alive: vec![ME.get()], term: 0 }),
             14 if argument & 8 == 0 => self.push(Acknowledge { sequences: vec![sequence] }),
