@@ -25,6 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const CLUSTER_ONLY_METRICS: &[&str] = &[
     "holdfast_promotion_needed",
     "holdfast_ride_through_remaining_seconds",
+    "holdfast_member_maintenance",
     "holdfast_member_up",
     "holdfast_member_differs",
     "holdfast_failure_timeout_seconds",
