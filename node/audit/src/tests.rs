@@ -247,9 +247,11 @@ fn incomplete_input_is_never_the_same() {
 
 #[test]
 fn switched_users_are_judged_only_if_they_are_about_to_move() {
-    for (keys, verdict) in
-        [("realms = ['shop']", Same), ("realms = ['shop']\npercent = 100", Rejected), ("", Rejected)]
-    {
+    for (keys, verdict) in [
+        ("realms = ['shop']", Same),
+        ("realms = ['shop']\npercent = 100", Rejected),
+        ("lacs = ['any']", Rejected),
+    ] {
         let section = format!(
             "[[forward]]\nname = 'old'\nendpoints = ['192.0.2.9']\nsecret = 'a long secret'\n{keys}\n"
         );

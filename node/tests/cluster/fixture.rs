@@ -183,7 +183,13 @@ impl TestCluster {
         let daemons = [1, 2, 3].map(|node| self.start(node));
         (1..=3).for_each(|node| self.until_all_groups_owned(node, &[1, 2, 3]));
         if is_new {
-            (1..=3).for_each(|node| self.until_balanced(node, &[1, 2, 3]));
+            self.until("each founder has its share", || {
+                // A busy host can pause a node beyond the failure timeout, and its groups then do not return by themselves.
+                if (1..=3).any(|node| self.log(node).contains("(failover)")) {
+                    self.cluster(1, &["rebalance"]);
+                }
+                (1..=3).all(|node| self.is_balanced(node, &[1, 2, 3]))
+            });
             // If a member connects after the first election, the version rises up to a second after the rebalance.
             self.until("the table has its newest version", || {
                 (1..=3).all(|node| self.status(node)["table_version"] == COMMAND_VERSION)
@@ -195,13 +201,15 @@ impl TestCluster {
     /// Waits until `node` sees the 256 tunnel groups spread evenly over `members`, to within one group.
     /// Witnesses, which only vote, are left out.
     pub(crate) fn until_balanced(&self, node: u8, members: &[u8]) {
-        self.until("the shares are even", || {
-            let status = self.status(node);
-            let serving = members.iter().filter(|id| member(&status, **id, "witness") != true);
-            let shares: Vec<_> = serving.map(|id| member(&status, *id, "groups").as_u64()).collect();
-            let even = Some(256 / shares.len() as u64)..=Some(256_u64.div_ceil(shares.len() as u64));
-            shares.iter().all(|share| even.contains(share))
-        });
+        self.until("the shares are even", || self.is_balanced(node, members));
+    }
+
+    fn is_balanced(&self, node: u8, members: &[u8]) -> bool {
+        let status = self.status(node);
+        let serving = members.iter().filter(|id| member(&status, **id, "witness") != true);
+        let shares: Vec<_> = serving.map(|id| member(&status, *id, "groups").as_u64()).collect();
+        let even = Some(256 / shares.len() as u64)..=Some(256_u64.div_ceil(shares.len() as u64));
+        shares.iter().all(|share| even.contains(share))
     }
 
     pub(crate) fn log(&self, node: u8) -> String {
