@@ -162,6 +162,7 @@ fn name(kind: &Kind) -> &'static str {
         Kind::Raise(_) => "Raise",
         Kind::Acknowledge(_) => "Acknowledge",
         Kind::Finalize(_) | Kind::FinalizeBackdated(_) => "Finalize",
+        Kind::SetBlackhole(_) => "SetBlackhole",
         Kind::SetMaintenance(_) => "SetMaintenance",
         Kind::SetTimers(_) => "SetTimers",
         Kind::ChangeSharedNetworks(_) => "ChangeSharedNetworks",

@@ -11,6 +11,7 @@ mod accounting_outbox;
 mod address_index;
 mod apply;
 mod apply_result;
+mod blackholes;
 mod digest;
 mod group_balancing;
 mod maintenance;
@@ -40,6 +41,7 @@ use holdfast_protocol::{Group, SessionId, TunnelId};
 
 pub use accounting_outbox::PendingRecord;
 pub use apply_result::{AddressRefusal, ApplyResult, Effect, Refusal};
+pub use blackholes::Blackholes;
 pub use group_balancing::GroupAssignment;
 pub use rendezvous::winner as preferred_owner;
 pub use shared_networks::SharedNetworks;
@@ -98,6 +100,8 @@ pub struct Table {
     recovery_id: u64,
     timers: Timers,
     maintenance: std::collections::BTreeSet<NodeId>,
+    call_ends: u64,
+    blackholes: Blackholes,
     shared_networks: SharedNetworks,
     groups: Vec<Ownership>,
     incarnations: BTreeMap<NodeId, u64>,
@@ -131,6 +135,8 @@ impl Table {
             recovery_id: 0,
             timers: Timers::default(),
             maintenance: Default::default(),
+            call_ends: 0,
+            blackholes: Blackholes::default(),
             shared_networks: SharedNetworks::default(),
             groups: vec![Ownership::default(); Group::COUNT],
             incarnations: BTreeMap::new(),

@@ -3,6 +3,7 @@
 //! Exit code 0 means success, 1 a failure, and 2 an error in the command line or the configuration.
 
 mod address_history;
+mod blackhole;
 mod call;
 mod cluster;
 mod disconnect;
@@ -184,6 +185,10 @@ enum Command {
         #[command(flatten)]
         format: output::list::ListFormat,
     },
+    /// Drop the downloads of a flooded address for a while, or list such addresses
+    ///
+    /// All nodes drop the packets, and announce a route that tells the routers to discard them.
+    Blackhole(blackhole::BlackholeArgs),
     /// List L2TP tunnels
     Tunnels {
         #[command(flatten)]
@@ -500,6 +505,7 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::Dismiss { subject, code, node, format }) => {
             problems::dismiss(&node, subject, code, format)
         }
+        Some(Command::Blackhole(args)) => blackhole::run(&args),
         Some(Command::Events(args)) => events::list(args),
         Some(Command::Trace(args)) => trace::trace(args),
         Some(Command::SupportBundle(args)) => support_bundle::run(args),

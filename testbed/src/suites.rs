@@ -1,6 +1,7 @@
 //! The list of all suites that the test command runs.
 
-pub(crate) mod bench;
+pub(crate) mod attacks;
+mod bench;
 mod bonding;
 pub(crate) mod cargo;
 mod chart;
@@ -236,6 +237,13 @@ pub(crate) const ALL: &[Suite] = &[
         load: MachineUsage::Waits,
         after: None,
         run: nics::run,
+    },
+    Suite {
+        name: "attacks",
+        about: "a flood is reported, and BIRD and FRR discard a blackholed address with the files of setup",
+        load: MachineUsage::Waits,
+        after: None,
+        run: attacks::run,
     },
     Suite {
         name: "vrf",

@@ -17,6 +17,12 @@ pub const IPV6_VERSION: u32 = 18;
 /// The first version that stores which nodes are in maintenance.
 pub const MAINTENANCE_VERSION: u32 = 18;
 
+/// The first version that stores blackholes.
+pub const BLACKHOLE_VERSION: u32 = 18;
+
+/// The first version that counts the ends of calls.
+pub const CALL_ENDS_VERSION: u32 = 18;
+
 /// The version of a table that has never been raised.
 pub const FIRST_VERSION: u32 = 1;
 

@@ -36,6 +36,10 @@ impl Table {
                 let first = effects.len();
                 panics::note_command(index, &command, first);
                 let result = self.apply_command(origin, command, effects);
+                if self.version >= crate::limits::CALL_ENDS_VERSION {
+                    self.call_ends +=
+                        effects[first..].iter().filter(|effect| effect.ends_call()).count() as u64;
+                }
                 table_panic::strike("apply", effects[first..].iter().filter_map(changed_user));
                 result.map_or_else(ApplyResult::Refused, |()| ApplyResult::Accepted { index })
             })
@@ -43,6 +47,12 @@ impl Table {
         panics::note_done();
         self.skip_to(index);
         results
+    }
+
+    /// How many [calls have ended](Effect::ends_call), or `None` in a version that does not count them. All members give an
+    /// end the same number, so a call history can tell whether it has all.
+    pub fn call_ends(&self) -> Option<u64> {
+        (self.version >= crate::limits::CALL_ENDS_VERSION).then_some(self.call_ends)
     }
 
     /// Advances the applied index past a log entry without commands.
@@ -103,6 +113,7 @@ impl Table {
                 self.finalize(finalize.unwrap_or_default());
                 Ok(())
             }
+            Some(Kind::SetBlackhole(row)) => self.set_blackhole(&row),
             Some(Kind::SetMaintenance(change)) => self.set_maintenance(&change),
             Some(Kind::SetTimers(step)) => self.timers.after(&step).map(|timers| self.timers = timers),
             Some(Kind::ChangeSharedNetworks(change)) => {
@@ -216,6 +227,7 @@ impl Table {
         self.missed_ms = self.missed_ms.saturating_add(self.missed_before(tick, step));
         self.now_ms += step;
         self.unix_s = tick.unix_s;
+        self.expire_blackholes();
         let now_ms = self.now_ms;
         self.hold_down.retain(|_, since| !id_hold_down_expired(*since, now_ms));
         // Expire session IDs once per tick instead of on each change, because a busy tunnel has thousands in

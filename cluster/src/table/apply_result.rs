@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdfast_protocol::{Group, SessionId, TunnelId};
 
 use crate::ids::{Epoch, Generation, NodeId};
-use crate::records::{Reason, SessionRow, TunnelRow};
+use crate::records::{Reason, SessionRow, TunnelRow, Why};
 
 /// The result of applying one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -239,4 +239,26 @@ pub enum Effect {
     },
     /// A snapshot has replaced the whole table. All derived state must be rebuilt.
     TableReplaced,
+}
+
+impl Effect {
+    /// Whether this is the end of a call, as the call history records it.
+    pub fn ends_call(&self) -> bool {
+        match self {
+            Self::SessionReplaced { .. } => true,
+            Self::SessionRemoved { row, reason, .. } => {
+                let is_outbound_leg = row.caller.is_some() && row.site.is_none();
+                let was_replaced =
+                    row.ppp.is_none() && reason.as_ref().is_some_and(|it| it.why() == Why::Replaced);
+                !is_outbound_leg && !was_replaced
+            }
+            Self::GroupTaken { .. }
+            | Self::TunnelChanged { .. }
+            | Self::TunnelRemoved { .. }
+            | Self::SessionChanged { .. }
+            | Self::RecordQueued { .. }
+            | Self::AccountingLost { .. }
+            | Self::TableReplaced => false,
+        }
+    }
 }

@@ -52,6 +52,8 @@ impl Table {
             timers: (self.timers != Timers::default()).then(|| self.timers.to_row()),
             shared_networks: super::shared_networks::encode(self.shared_networks.iter().copied()),
             maintenance: self.maintenance.iter().map(|node| node.get()).collect(),
+            call_ends: self.call_ends,
+            blackholes: self.blackhole_rows(),
             next_accounting: self.outbox.next,
             accounting_dropped: self.outbox.dropped,
             groups: (0..).zip(&self.groups).map(|(number, group)| group_record(number, group)).collect(),

@@ -112,6 +112,8 @@ impl Restore {
         table.missed_ms = part.missed_ms;
         table.version = part.table_version.max(1);
         table.recovery_id = part.recovery_id;
+        table.call_ends = part.call_ends;
+        table.restore_blackholes(&part.blackholes);
         table.maintenance = part.maintenance.iter().copied().map(crate::NodeId::new).collect();
         if let Some(row) = &part.timers {
             table.timers = Timers::of_row(row).ok_or(RestoreError::Inconsistent("invalid timers"))?;

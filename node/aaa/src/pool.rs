@@ -60,6 +60,7 @@ pub struct Pools {
     pub(crate) named: Vec<Ipv4Addr>,
     /// Those addresses and the pools' gateways.
     reserved: BTreeSet<Ipv4Addr>,
+    blackholed: BTreeSet<Ipv4Addr>,
     /// The static addresses of local users.
     fixed: BTreeMap<Ipv4Addr, String>,
     held: BTreeMap<Ipv4Addr, AddressOwner>,
@@ -196,13 +197,24 @@ impl Pools {
         self.pools = pools.iter().map(pool).collect();
     }
 
+    /// Sets the addresses that no new session may get from a pool.
+    pub fn set_blackholed(&mut self, addresses: BTreeSet<Ipv4Addr>) {
+        let changed = &std::mem::replace(&mut self.blackholed, addresses) ^ &self.blackholed;
+        for at in 0..self.pools.len() {
+            if changed.iter().any(|address| contains(&self.pools[at].config, *address)) {
+                self.pools[at].free = self.build_free_list(&self.pools[at].config);
+            }
+        }
+    }
+
     /// Builds a pool's free list from the current assignments.
     fn build_free_list(&self, config: &PoolConfig) -> FreeAddresses {
         let mut free = FreeAddresses::new(config);
         let kept =
             self.reserved_in(config).chain(entries_in_pool(&self.fixed, config).map(|(address, _)| address));
         let kept = kept.chain(entries_in_pool(&self.held, config).map(|(address, _)| address));
-        kept.for_each(|address| free.take(*address));
+        let blackholed = self.blackholed.iter().filter(|address| contains(config, **address));
+        kept.chain(blackholed).for_each(|address| free.take(*address));
         for (address, released) in entries_in_pool(&self.released, config) {
             free.take(*address);
             if self.is_dynamic(*address) {
@@ -423,9 +435,11 @@ impl Pools {
         (contains(config, address) && !config.skips(address) && free).then_some(address)
     }
 
-    /// Returns whether the address is neither reserved nor a fixed address.
+    /// Returns whether the address is neither reserved, fixed nor blackholed.
     fn is_dynamic(&self, address: Ipv4Addr) -> bool {
-        !self.fixed.contains_key(&address) && !self.reserved.contains(&address)
+        !self.fixed.contains_key(&address)
+            && !self.reserved.contains(&address)
+            && !self.blackholed.contains(&address)
     }
 
     fn add_reservation(&mut self, now: Duration, address: Ipv4Addr, user: &str, session: Option<SessionIds>) {

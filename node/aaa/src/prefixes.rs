@@ -37,6 +37,7 @@ pub struct PrefixAllocator {
     pub(crate) named: Vec<std::net::Ipv6Addr>,
     /// The prefixes that no pool assigns: the static ones of local users, and those with one of these addresses.
     fixed: BTreeMap<Ipv6Net, String>,
+    blackholed: BTreeSet<Ipv6Net>,
     held: BTreeMap<Ipv6Net, PrefixOwner>,
     /// The keys of `held`, by their holder.
     of_session: BTreeSet<(SessionIds, Ipv6Net)>,
@@ -181,15 +182,29 @@ impl PrefixAllocator {
         }
     }
 
+    /// Sets the prefixes that no new session may get from a pool.
+    pub fn set_blackholed(&mut self, prefixes: BTreeSet<Ipv6Net>) {
+        let changed = &std::mem::replace(&mut self.blackholed, prefixes) ^ &self.blackholed;
+        for at in 0..self.pools.len() {
+            if changed.iter().any(|prefix| self.pools[at].can_assign(*prefix)) {
+                self.pools[at].free = self.build_free_list(&self.pools[at].prefixes, self.pools[at].length);
+            }
+        }
+    }
+
     /// Builds a pool's free list from the current assignments.
     fn build_free_list(&self, prefixes: &[Ipv6Net], length: u8) -> FreePrefixes {
         let mut free = FreePrefixes::new(prefixes, length);
         let fixed = entries_in_pools(&self.fixed, prefixes, length).map(|(prefix, _)| prefix);
         let held = entries_in_pools(&self.held, prefixes, length).map(|(prefix, _)| prefix);
-        fixed.chain(held).for_each(|prefix| free.take(*prefix));
+        let blackholed = self
+            .blackholed
+            .iter()
+            .filter(|net| net.prefix_len() == length && prefixes.iter().any(|it| it.contains(*net)));
+        fixed.chain(held).chain(blackholed).for_each(|prefix| free.take(*prefix));
         for (prefix, released) in entries_in_pools(&self.released, prefixes, length) {
             free.take(*prefix);
-            if !self.fixed.contains_key(prefix) {
+            if !self.fixed.contains_key(prefix) && !self.blackholed.contains(prefix) {
                 free.add_released(released.rest, *prefix);
             }
         }
@@ -401,7 +416,7 @@ impl PrefixAllocator {
         let prefix = *self.last.get(&(purpose, self.users.key(user)))?;
         // A reload may have changed which names belong to the same user.
         let is_own = self.users.matches(&self.released.get(&prefix)?.user, user);
-        let free = is_own && !self.fixed.contains_key(&prefix);
+        let free = is_own && !self.fixed.contains_key(&prefix) && !self.blackholed.contains(&prefix);
         (free && self.pools[at].can_assign(prefix)).then_some(prefix)
     }
 
@@ -446,9 +461,11 @@ impl PrefixAllocator {
         };
         self.forget_holder(&holder, prefix);
         let PrefixOwner { user, purpose, .. } = holder;
-        let fixed = self.fixed.contains_key(&prefix);
+        let (fixed, is_blackholed) = (self.fixed.contains_key(&prefix), self.blackholed.contains(&prefix));
         if let Some(pool) = self.pool_of(prefix).filter(|_| !fixed) {
-            pool.free.add_released(rest, prefix);
+            if !is_blackholed {
+                pool.free.add_released(rest, prefix);
+            }
             self.remember_last(purpose, &user, prefix);
             self.released.insert(prefix, ReleasedPrefix { rest, user });
         }

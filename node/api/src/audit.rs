@@ -145,6 +145,11 @@ pub(crate) fn log_request(operator: Option<OperatorIdentity>, request: &Request)
         }
         Request::Finalize => ("asked to finalize the upgrade", String::new()),
         Request::Dismiss { subject, .. } => ("asked to dismiss a problem", subject.clone()),
+        Request::Blackholes => ("listed the blackholes", String::new()),
+        Request::Blackhole { address, seconds: 0 } => ("asked to end a blackhole", address.to_string()),
+        Request::Blackhole { address, seconds } => {
+            ("asked for a blackhole", format!("{address} for {seconds} s"))
+        }
         Request::Shutdown { .. } => ("stopped the node", String::new()),
         Request::Revoke { certificate, .. } => ("revoked a certificate", certificate.clone()),
         // `TakeTurn` is not logged, because a node repeats it while it waits for the restart lock.

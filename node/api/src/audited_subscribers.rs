@@ -77,6 +77,7 @@ impl ShowsSubscribers for Reply {
             Self::Why(report) => report.subscriber_names(),
             Self::Holder(report) => report.subscriber_names(),
             Self::Timeline(report) => report.events.subscriber_names(),
+            Self::Blackhole(it) => it.subscriber_names(),
             Self::Traced(line) => vec![&line.who],
             _ => Vec::new(),
         }

@@ -6,6 +6,7 @@
 
 mod address_history;
 mod aggregate;
+mod attacks;
 mod audit;
 mod audited_subscribers;
 pub mod client;
@@ -43,6 +44,7 @@ mod why_report;
 
 pub use address_history::{HolderReport, Tenure};
 pub use aggregate::{AggregateStatus, AggregateUse, SessionAggregate};
+pub use attacks::{BlackholeInfo, Flood};
 pub use audited_subscribers::ShowsSubscribers;
 pub use client::{Client, ClientError};
 pub use cluster::{ClusterOperation, ClusterStatus, NodeStatus, RevokedCertificate};

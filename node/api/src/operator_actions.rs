@@ -49,6 +49,12 @@ impl OperatorAction {
             }
             Request::Finalize => Self::new("finalize", "asked to finalize the upgrade"),
             Request::Dismiss { subject, .. } => Self::new("dismiss", "dismissed a problem").about(subject),
+            // The audit log has the address, which is personal data.
+            Request::Blackhole { seconds: 0, .. } => Self::new("end_blackhole", "ended a blackhole"),
+            Request::Blackhole { seconds, .. } => Self::new(
+                "blackhole",
+                &format!("blackholed an address for {}", super::frontend::human::duration(*seconds)),
+            ),
             Request::Revoke { certificate, node } => {
                 Self::new("revoke", "revoked a certificate").about(certificate).on(*node)
             }

@@ -100,6 +100,7 @@ codes! {
     MemberDisagrees => "member_disagrees", "A member's configuration differs from that of the node that answers.";
     TableVersionHeld => "table_version_held", "Members with an older release hold back the version of the session table.";
     FailureTimeout => "failure_timeout", "The failure timeout is too short for the distance between the members.";
+    SubscriberFlooded => "subscriber_flooded", "A subscriber gets several times the rate limit, as in an attack.";
     Maintenance => "maintenance", "An operator has taken a member out of service.";
     DrainUndone => "drain_undone", "A node was given tunnel groups while it was being drained.";
     RebalanceIncomplete => "rebalance_incomplete", "A rebalance has left out a running member.";

@@ -2,6 +2,7 @@
 
 pub mod disconnect_reasons;
 mod drop_times;
+mod floods;
 mod realm_filter;
 mod search_index;
 mod subscriber_match;
@@ -14,6 +15,7 @@ mod traced_calls;
 mod tracer;
 
 pub use drop_times::SessionDropSamples;
+pub use floods::FloodDetector;
 pub use realm_filter::RealmFilter;
 pub use search_index::{
     BlockBloomFilters, BlockBloomFiltersBuilder, CallBloomFilters, RecordPrefilter, SearchTermHash,

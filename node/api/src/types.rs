@@ -160,6 +160,15 @@ pub enum Request {
         #[serde(default)]
         code: Option<String>,
     },
+    /// Lists the blackholes. Answered by one [`Reply::Blackhole`] each.
+    Blackholes,
+    /// Drops the downloads of a subscriber's address. Answered by one [`Reply::Blackhole`].
+    Blackhole {
+        /// For IPv6, it selects the subscriber's prefix.
+        address: std::net::IpAddr,
+        /// From now on. 0 ends the blackhole.
+        seconds: u64,
+    },
     /// Revokes a node certificate on all members. Answered by [`Reply::Cluster`].
     Revoke {
         /// SHA-256 fingerprint of the certificate, as 64 hexadecimal digits.
@@ -257,6 +266,8 @@ pub enum Reply {
     Finalized(super::Finalized),
     /// One item of the response to [`Request::Problems`] or [`Request::Dismiss`].
     Problem(Box<super::Condition>),
+    /// One item of the response to [`Request::Blackholes`] or [`Request::Blackhole`].
+    Blackhole(super::BlackholeInfo),
     /// The response to [`Request::Timeline`].
     Timeline(Box<super::TimelineReport>),
     /// The response to [`Request::Cluster`] or [`Request::Revoke`].

@@ -130,6 +130,11 @@ pub struct Diagnosis {
     pub is_ipcp_down: bool,
     /// True if the CPE has asked for multilink PPP since the session's last restart or failover.
     pub wants_multilink: bool,
+    /// Present while the subscriber is flooded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub flood: Option<super::Flood>,
+    /// The subscriber's networks whose downloads an operator has stopped.
+    pub blackholes: Vec<super::BlackholeInfo>,
     /// What the CPE has asked for in IPv6, what it is offered, and what was withheld.
     pub ipv6: super::Ipv6Diagnosis,
     /// Names of the session's filters that have a captive portal.

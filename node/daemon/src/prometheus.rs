@@ -57,6 +57,13 @@ pub(crate) async fn render(shared: &NodeHandles, process: &ProcessState, is_read
     sessions_by_service(&mut out, shared);
     waiting_calls(&mut out, shared);
     unverified_sessions(&mut out, shared);
+    let blackholes = shared.directory.blackholes.load().len();
+    out.gauge(
+        "blackholes",
+        "Addresses and prefixes whose downloads an operator has stopped.",
+        &[],
+        blackholes,
+    );
     ipv6_withheld(&mut out, shared);
     pools(&mut out, shared);
     vrfs(&mut out, shared);

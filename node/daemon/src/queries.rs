@@ -1,6 +1,7 @@
 //! Read-only queries about sessions, subscribers, sites and the node.
 
 pub(super) mod address_history;
+pub mod call_events;
 pub(super) mod counters;
 mod customer_lines;
 pub(super) mod diagnosis;

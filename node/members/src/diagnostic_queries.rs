@@ -83,6 +83,9 @@ pub struct SessionDiagnostics {
     pub asked_for: Vec<String>,
     #[prost(bool, tag = "27")]
     pub wants_multilink: bool,
+    /// What this member sees of a flood, as the JSON of `holdfast_api::Flood`.
+    #[prost(string, optional, tag = "28")]
+    pub flood: Option<String>,
     #[prost(string, tag = "23")]
     pub dhcpv6: String,
     #[prost(uint32, optional, tag = "24")]

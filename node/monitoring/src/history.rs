@@ -16,13 +16,15 @@ mod offline_log;
 pub mod outages;
 mod record;
 mod refusal_deduplication;
+mod replay;
 mod search;
 mod table_backup_search;
 mod table_erasure;
 mod writer;
 
 pub use disk::HistoryFiles;
-pub use record::CallRecord;
+pub use record::{CallOrder, CallRecord};
+pub use replay::EndedCalls;
 pub use search::{HistoryReader, MatchingCalls};
 pub(crate) use writer::prune_periodically;
 pub use writer::{CallEvent, CallHistory, expire};

@@ -19,7 +19,7 @@ pub const WAITING_MAX: usize = 131_072;
 #[derive(Debug)]
 pub enum HistoryEvent {
     /// A subscriber has come online. It takes this queue so that it stays in order with the ends of sessions.
-    Online(SessionIds, Arc<SessionRow>),
+    Online(SessionIds, Arc<SessionRow>, Position),
     /// A session has left the table.
     Over(EndedCall),
     /// A tunnel or a call was refused before it had a row.
@@ -42,6 +42,26 @@ pub enum HistoryEvent {
     Stop,
 }
 
+/// When something happened to a call, in terms that all members share.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    /// On the table's replicated clock, which pauses while there is no leader.
+    pub table_ms: u64,
+    /// How many calls had ended, including this one. `None` until the upgrade is finalized.
+    pub call_ends: Option<u64>,
+}
+
+impl Position {
+    pub fn of(table: &holdfast_cluster::Table) -> Self {
+        Self { table_ms: table.now_ms(), call_ends: table.call_ends() }
+    }
+}
+
+/// When a session had the event that it is online, in table time. That stays while it ends or renegotiates.
+pub fn opened_table_ms(row: &SessionRow) -> Option<u64> {
+    Some(row.ppp.as_ref().filter(|ppp| row.is_open() || !ppp.passes_frames)?.opened?.table_ms)
+}
+
 /// A session that has been removed from the table.
 #[derive(Debug)]
 pub struct EndedCall {
@@ -52,13 +72,12 @@ pub struct EndedCall {
     pub row: Arc<SessionRow>,
     /// Why the session ended, or `None` if the release that removed it records no reason.
     pub reason: Option<Arc<Reason>>,
-    /// The time of the removal on the table's replicated clock, which pauses while there is no leader.
-    pub table_ms: u64,
+    pub position: Position,
     /// The name of the session's VRF, which is empty for the default VRF.
     pub vrf: String,
     /// Set if the user name was only a claim.
     pub unverified: Option<Box<holdfast_cluster::records::Unverified>>,
-    /// The same time on the replicated clock that also counts such outages.
+    /// The time on the replicated clock that also counts the time without a leader.
     pub elapsed_ms: u64,
     /// The Unix time of the removal.
     pub unix_s: u64,
@@ -82,6 +101,8 @@ pub struct HistoryQueue {
     receiver: Mutex<Option<mpsc::Receiver<HistoryEvent>>>,
     wants_logins: AtomicBool,
     missed_logins: AtomicU64,
+    /// From where on this process has seen every change.
+    pub followed_from: Mutex<Position>,
 }
 
 impl Default for HistoryQueue {
@@ -92,6 +113,7 @@ impl Default for HistoryQueue {
             receiver: Mutex::new(Some(receiver)),
             wants_logins: AtomicBool::new(false),
             missed_logins: AtomicU64::new(0),
+            followed_from: Mutex::default(),
         }
     }
 }
@@ -110,12 +132,19 @@ impl HistoryQueue {
     }
 
     /// Queues a login without blocking. Half of the queue is reserved for the events that the history stores.
-    pub fn note_online(&self, metrics: &Metrics, ids: SessionIds, row: &Arc<SessionRow>) {
+    pub fn note_online(&self, metrics: &Metrics, ids: SessionIds, row: &Arc<SessionRow>, at: Position) {
         match () {
             () if !self.wants_logins.load(Relaxed) => {}
             () if self.sender.capacity() < WAITING_MAX / 2 => _ = self.missed_logins.fetch_add(1, Relaxed),
-            () => self.note(metrics, HistoryEvent::Online(ids, row.clone())),
+            () => self.note(metrics, HistoryEvent::Online(ids, row.clone(), at)),
         }
+    }
+
+    /// Notes that a snapshot has skipped any number of logins and ends.
+    pub fn note_skipped(&self, metrics: &Metrics, until: Position) {
+        *self.followed_from.lock() = until;
+        self.missed_logins.fetch_add(1, Relaxed);
+        self.note(metrics, HistoryEvent::Look);
     }
 
     /// Returns how many logins were dropped since the last call.

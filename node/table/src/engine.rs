@@ -23,12 +23,11 @@ use holdfast_cluster::replica::{Output, ProposeError, Replica, ReplicaError};
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{ApplyResult, Effect, Epoch, NodeId, panics};
 use holdfast_lns::reason;
-use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 
-use super::ended_calls::{EndedCall, HistoryEvent};
+use super::ended_calls::{EndedCall, HistoryEvent, Position};
 use super::forwarding::ForwardingUpdater;
 use super::handle::{ProposalReplyTarget, TableQuery, TableReceiver, TableRequest};
 use super::published::PublishedTableState;
@@ -42,6 +41,8 @@ pub struct TableEngine {
     has_ended: bool,
     /// The last log entry whose effects have all been dispatched. The table can be one entry ahead.
     handed_out: u64,
+    /// The table's count as of the last effect that was dispatched.
+    call_ends: Option<u64>,
     published: Arc<PublishedTableState>,
     forwarding: ForwardingUpdater,
     shards: Vec<ShardSender>,
@@ -91,9 +92,11 @@ impl TableEngine {
         shards: Vec<ShardSender>,
     ) -> Self {
         end.published.init_from(replica.table());
+        *end.published.calls_over.followed_from.lock() = Position::of(replica.table());
         end.published.accounting.rebuild(replica.table());
         Self {
             handed_out: replica.table().applied(),
+            call_ends: replica.table().call_ends(),
             replica,
             deferred: VecDeque::new(),
             has_ended: false,
@@ -193,7 +196,8 @@ impl TableEngine {
             self.on_output(now, &output);
             return Ok(EngineStepResult::Output(output));
         }
-        self.handed_out = self.replica.table().applied();
+        (self.handed_out, self.call_ends) =
+            (self.replica.table().applied(), self.replica.table().call_ends());
         self.forwarding.follow_table_clock(now, self.replica.table());
         self.metrics.add(Counter::RowsUndecodable, self.forwarding.take_undecodable());
         for node in self.replica.take_fenced() {
@@ -352,13 +356,13 @@ impl TableEngine {
         self.published.accounting.apply_effect(self.replica.table(), effect);
         if let Effect::SessionRemoved { tunnel, row, reason, .. } = effect {
             self.metrics.count(Counter::SessionsClosed);
-            if SessionKind::of(row).is_listed() {
+            if effect.ends_call() {
                 self.record_ended_call(*tunnel, row, reason.clone());
             }
         }
         if let Effect::SessionChanged { tunnel, session, row, before_open: false, after_open: true } = effect
         {
-            self.published.calls_over.note_online(&self.metrics, (*tunnel, *session), row);
+            self.published.calls_over.note_online(&self.metrics, (*tunnel, *session), row, self.position());
         }
         if let Effect::SessionReplaced { tunnel, session, row } = effect {
             self.metrics.count(Counter::SessionsReplaced);
@@ -399,7 +403,12 @@ impl TableEngine {
         }
     }
 
-    fn record_ended_call(&self, tunnel: TunnelId, row: &Arc<SessionRow>, reason: Option<Arc<Reason>>) {
+    fn position(&self) -> Position {
+        Position { table_ms: self.replica.table().now_ms(), call_ends: self.call_ends }
+    }
+
+    fn record_ended_call(&mut self, tunnel: TunnelId, row: &Arc<SessionRow>, reason: Option<Arc<Reason>>) {
+        self.call_ends = self.call_ends.map(|count| count + 1);
         let table = self.replica.table();
         let lac = self.forwarding.directory().tunnel(tunnel);
         let over = EndedCall {
@@ -409,7 +418,7 @@ impl TableEngine {
             lac: lac.map(|lac| (lac.peer, lac.host_name)),
             row: self.forwarding.routed(row),
             reason,
-            table_ms: table.now_ms(),
+            position: self.position(),
             elapsed_ms: table.elapsed_ms(),
             unix_s: table.unix_s(),
         };
@@ -469,6 +478,7 @@ impl TableEngine {
     /// Rebuilds all derived state after a snapshot has replaced the table.
     fn on_table_replaced(&mut self, now: Duration) {
         self.forwarding.replace(now, self.replica.table());
+        self.published.calls_over.note_skipped(&self.metrics, Position::of(self.replica.table()));
         for group in Group::all() {
             let Ownership { owner, epoch, .. } = self.replica.table().ownership(group);
             self.on_group_taken(group, owner, epoch);

@@ -1,6 +1,7 @@
 //! Turns each change of the session table into an update of the packet threads' forwarding tables, and of the pools,
 //! routes and indexes.
 
+pub mod blackholes;
 mod decoding;
 pub(super) mod dns_servers;
 mod ethernet;
@@ -91,6 +92,7 @@ pub struct ForwardingUpdater {
     /// The time of the last update, since boot.
     now: Duration,
     pauses: table_pauses::TablePauses,
+    blackholes: blackholes::AppliedBlackholes,
     /// Tunnels that have just been established.
     established: Vec<TunnelId>,
     /// The tunnel groups for whose sessions this node assigns data sequence numbers.
@@ -129,6 +131,7 @@ impl ForwardingUpdater {
             applied: 0,
             now: Duration::ZERO,
             pauses: Default::default(),
+            blackholes: Default::default(),
             established: Vec::new(),
             sequenced_groups: [false; 256],
             sequenced: BTreeMap::new(),

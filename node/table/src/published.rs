@@ -65,6 +65,8 @@ pub struct PublishedTableState {
     pub tracer: Tracer,
     /// When sessions last dropped packets.
     pub drop_times: SessionDropSamples,
+    /// The sessions that are flooded through this node.
+    pub floods: parking_lot::Mutex<holdfast_api::support::FloodDetector>,
 }
 
 impl PublishedTableState {
@@ -103,6 +105,7 @@ impl PublishedTableState {
             signs: PendingEchoChecks::default(),
             tracer: Tracer::default(),
             drop_times: SessionDropSamples::default(),
+            floods: Default::default(),
         }
     }
 

@@ -2,9 +2,11 @@
 
 mod api;
 mod audit;
+mod blackholes;
 mod browser;
 mod console;
 mod desk;
+mod events;
 mod fairness;
 mod finalize;
 mod limited_tokens;

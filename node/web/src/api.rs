@@ -3,6 +3,7 @@
 //! Each handler's attribute declares its route, its role and its tag. The OpenAPI description is generated
 //! from those attributes, and access control enforces that description, so the two cannot disagree.
 
+mod blackholes;
 mod cluster;
 mod graphs;
 mod lists;
@@ -59,6 +60,7 @@ pub(crate) fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         cluster::routes(),
         lists::routes(),
         subscribers::routes(),
+        blackholes::routes(),
         graphs::routes(),
         streams::routes(),
         timeline::routes(),

@@ -4,6 +4,7 @@
 //! [`holdfast_telemetry::names::printable`], so that they cannot reorder the text around them.
 
 mod advice;
+mod blackholes;
 mod cookies;
 mod lac_lines;
 mod lacs;
@@ -60,6 +61,7 @@ pub(crate) fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         .route("/lines", guarded(read, true, get(lac_lines::page)))
         .route("/timeline", guarded(read, true, get(timeline::page)))
         .route("/disconnect", guarded(support, true, post(line::disconnect)))
+        .route("/blackhole", guarded(Some(Role::Operate), true, post(blackholes::change)))
         .route("/dismiss", guarded(Some(Role::Operate), true, post(problems::dismiss)))
         .route("/logout", guarded(read, true, post(login::log_out)))
         .route("/login", guarded(None, false, get(login::page).post(login::log_in)))

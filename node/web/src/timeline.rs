@@ -44,6 +44,18 @@ impl WebState {
             .await
     }
 
+    pub(crate) async fn blackhole(
+        &self,
+        audit: &AuditRecord,
+        address: std::net::IpAddr,
+        seconds: u64,
+    ) -> Result<holdfast_api::BlackholeInfo> {
+        let request = Request::Blackhole { address, seconds };
+        let blackhole = self.recorded(audit, request, self.backend().blackhole(address, seconds)).await?;
+        audit.accessed(&blackhole);
+        Ok(blackhole)
+    }
+
     pub(crate) async fn dismiss(
         &self,
         audit: &AuditRecord,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::keys::{duration, list, number, secret, section, value};
 use crate::load::read::Reader;
-use crate::values::community::TagCommunity;
+use crate::values::community::{Community, TagCommunity};
 use crate::values::duration::SECOND;
 use crate::{Config, Secret, TunMode};
 
@@ -43,6 +43,8 @@ section! {
             .restart().per_node(),
         /// The [BGP communities](routers.md#communities) of subscribers' routes, as entries `TAG=COMMUNITY`.
         communities: Vec<TagCommunity> = list().example("5=65001:100").default("").restart().public(),
+        /// The BGP communities of a [blackhole](support.md#a-subscriber-under-attack).
+        blackhole_communities: Vec<Community> = list().example("65000:666").default("blackhole, no-export").since(18).restart().public(),
         /// Interval between BFD packets. `"0s"` disables BFD.
         bfd_interval: Duration = duration(Duration::ZERO..=10 * SECOND).default("50ms").restart().public().per_node(),
         /// Number of lost BFD packets after which a router is declared down.

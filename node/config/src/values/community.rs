@@ -6,6 +6,8 @@ use crate::load::read::{RawValue, Scalar};
 pub const METRICS_PER_TAG: u32 = 1_000;
 /// The highest tag that can have a community.
 pub(crate) const TAG_MAX: u32 = 1_000_000;
+/// The tag of the routes that `holdfast blackhole` announces.
+pub const BLACKHOLE_TAG: u32 = TAG_MAX + 1;
 
 /// The well-known communities of RFC 1997 and RFC 7999.
 const NAMES: [(&str, &str); 3] =
@@ -33,15 +35,37 @@ impl TagCommunity {
 
     fn parse(text: &str) -> Option<Self> {
         let (tag, value) = text.split_once('=')?;
-        let named = NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(value.trim()));
-        let parts = named.map_or(value.trim(), |(_, numbers)| numbers).split(':');
-        let community = match parts.map(|part| part.parse().ok()).collect::<Option<Vec<u32>>>()?[..] {
-            [asn, value] => Community::Standard(asn.try_into().ok()?, value.try_into().ok()?),
-            [asn, first, second] => Community::Large(asn, first, second),
-            _ => return None,
-        };
         let tag = tag.trim().parse().ok().filter(|tag| (1..=TAG_MAX).contains(tag))?;
-        Some(Self { tag, community })
+        Some(Self { tag, community: Community::parse(value)? })
+    }
+}
+
+impl Community {
+    fn parse(text: &str) -> Option<Self> {
+        let named = NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(text.trim()));
+        let parts = named.map_or(text.trim(), |(_, numbers)| numbers).split(':');
+        match parts.map(|part| part.parse().ok()).collect::<Option<Vec<u32>>>()?[..] {
+            [asn, value] => Some(Self::Standard(asn.try_into().ok()?, value.try_into().ok()?)),
+            [asn, first, second] => Some(Self::Large(asn, first, second)),
+            _ => None,
+        }
+    }
+
+    /// The value in BIRD's syntax, and the attribute that has it.
+    pub fn in_bird(self) -> (String, &'static str) {
+        match self {
+            Self::Standard(asn, value) => (format!("({asn}, {value})"), "bgp_community"),
+            Self::Large(asn, first, second) => (format!("({asn}, {first}, {second})"), "bgp_large_community"),
+        }
+    }
+}
+
+impl Scalar for Community {
+    fn from_raw(raw: &RawValue) -> Result<Self, String> {
+        let text = raw.text()?;
+        Self::parse(text).ok_or_else(|| {
+            format!("must be a community such as \"65001:666\", \"4200000000:1:666\" or \"blackhole\", not \"{text}\"")
+        })
     }
 }
 

@@ -29,6 +29,10 @@ impl ApiBackend for NodeBackend {
             Request::Dismiss { subject, code } => {
                 Answer::list(self.dismiss(&subject, code.as_deref()).await?, Reply::Problem)
             }
+            Request::Blackholes => Answer::list(self.blackholes().await, |it| Reply::Blackhole(*it)),
+            Request::Blackhole { address, seconds } => {
+                Answer::list(vec![self.blackhole(address, seconds).await?], |it| Reply::Blackhole(*it))
+            }
             Request::Trace { who, seconds, packets } => {
                 let request = crate::TraceRequest {
                     who: &who,

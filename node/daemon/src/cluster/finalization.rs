@@ -35,8 +35,14 @@ use super::member_rpc::{MemberRequest, MemberRpc};
 use crate::NodeBackend;
 
 /// The features that wait for the finalization of this release's table version.
-const WAITING_FEATURES: [&str; 4] =
-    ["dhcpv6-addresses", "several-ipv6-prefixes", "ds-lite-tunnel-name", "maintenance"];
+const WAITING_FEATURES: [&str; 6] = [
+    "dhcpv6-addresses",
+    "several-ipv6-prefixes",
+    "ds-lite-tunnel-name",
+    "maintenance",
+    "event-replay",
+    "blackholes",
+];
 
 /// The labels of the metric `finalization_waiting` for features that wait no longer.
 const EARLIER_FEATURES: [&str; 9] = [

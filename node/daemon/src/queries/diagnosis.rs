@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_api::support::disconnect_reasons;
-use holdfast_api::{Diagnosis, DropCount, LineQuality, Problem, SessionInfo, Unserved};
+use holdfast_api::{Diagnosis, DropCount, Flood, LineQuality, Problem, SessionInfo, Unserved};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::Reason;
 use holdfast_control::actors::context::NodeHandles;
@@ -25,6 +25,7 @@ use tokio::time::{Instant, timeout_at};
 use super::quality::evidence;
 use super::{local_diagnosis, service_sources};
 use crate::backend::ProcessState;
+use crate::commands::blackholes;
 
 /// How long the other members may take to answer.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -101,6 +102,7 @@ pub(crate) async fn add_to_sessions(
         let facts = own.and_then(|(tunnel, session)| shared.directory.session(tunnel, session));
         if let Some(facts) = &facts {
             diagnosis.ipv6 = super::ipv6::diagnosis(shared, &facts.row, &observed);
+            diagnosis.blackholes = blackholes::of_session(shared, &facts.row);
         }
         diagnosis.wants_multilink = observed.iter().any(|one| one.wants_multilink);
         diagnosis.is_ipcp_down =
@@ -141,11 +143,17 @@ fn merged(info: &SessionInfo, observed: &[&SessionDiagnostics]) -> Diagnosis {
     };
     let phase = observed.iter().map(|one| one.phase.as_str()).find(|phase| !phase.is_empty());
     let phase = (info.state == "wait_connect").then_some("wait_connect").or(phase);
+    let floods = observed.iter().filter_map(|one| serde_json::from_str::<Flood>(one.flood.as_ref()?).ok());
     let unserved = observed.iter().filter_map(|one| one.unserved.clone());
     Diagnosis {
         unserved: unserved
             .map(|entry| Unserved { node: entry.node, undecodable: entry.undecodable })
             .collect(),
+        flood: floods.reduce(|one, other| Flood {
+            bits_per_second: one.bits_per_second.saturating_add(other.bits_per_second),
+            packets_per_second: one.packets_per_second.saturating_add(other.packets_per_second),
+            ..if one.traffic.is_empty() { other } else { one }
+        }),
         phase: phase.unwrap_or_default().to_owned(),
         problem: observed.iter().find_map(|one| one.problem.as_ref()).map(problem),
         dropped: dropped(info.drops, observed),

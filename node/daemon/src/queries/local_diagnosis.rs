@@ -148,6 +148,13 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
         SessionDiagnostics {
             streak: None,
             wants_multilink,
+            flood: shared
+                .table
+                .published()
+                .floods
+                .lock()
+                .flood_of(*ids)
+                .map(|it| serde_json::json!(it).to_string()),
             asked_for: ipv6.iter().flat_map(CpeRequests::keys).map(str::to_owned).collect(),
             dhcpv6: ipv6.map_or("", |asked| asked.dhcp.key()).to_owned(),
             unrequested_option: ipv6.and_then(|asked| asked.unrequested_option).map(u32::from),

@@ -16,8 +16,8 @@ use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_telemetry::names;
 
+use super::call_events::CallNotification;
 use super::search::FoundSession;
-use super::web_queries::CallNotification;
 use super::why;
 use crate::NodeBackend;
 use crate::backend::page_of;
@@ -141,8 +141,8 @@ impl RealmView {
     /// Returns what the reseller may see of an event.
     pub fn notification(&self, event: CallNotification) -> Option<CallNotification> {
         match event {
-            CallNotification::Online(session) => {
-                Some(CallNotification::Online(self.redacted(*session)?.into()))
+            CallNotification::Online(session, time) => {
+                Some(CallNotification::Online(self.redacted(*session)?.into(), time))
             }
             CallNotification::Ended(mut call) => {
                 redact_cause(&mut call.cause);
@@ -190,6 +190,8 @@ fn redacted_diagnosis(mut full: Diagnosis) -> Diagnosis {
         rate_up_nodes: full.rate_up_nodes,
         is_ipcp_down: full.is_ipcp_down,
         wants_multilink: full.wants_multilink,
+        flood: full.flood,
+        blackholes: full.blackholes,
         portals: full.portals,
         denying_by_default: full.denying_by_default,
         unknown_filter: full.unknown_filter,

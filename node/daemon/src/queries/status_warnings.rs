@@ -140,6 +140,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(hold_down::condition(shared))
         .chain(process.checkpoint.missing_reports())
         .chain(unverified::test_accounts(shared))
+        .chain(floods(shared))
         .chain(unanswered_records::conditions(shared))
         .chain(each(Code::Ipsec, ipsec::warnings(shared)))
         .chain(when(Code::NoIpTransport, process.over_ip.warning(&shared.engine.config.load())))
@@ -191,6 +192,18 @@ fn radius_conditions(shared: &NodeHandles, process: &ProcessState) -> Vec<Condit
     let monitor = process.history.outages();
     monitor.hold(Code::RadiusDown, down.collect(), is_over);
     monitor.held(Code::RadiusDown)
+}
+
+/// The text has no names, because it goes into the timeline.
+fn floods(shared: &NodeHandles) -> Option<Condition> {
+    let flooded = Vec::from_iter(shared.table.published().floods.lock().flooded());
+    let (tunnel, session) = flooded.first()?;
+    let count = flooded.len() as u64;
+    let text = format!(
+        "downloads are several times the rate limit of {}, as in an attack; see \"holdfast session {tunnel}/{session}\"",
+        holdfast_api::frontend::human::count(count, "subscriber")
+    );
+    Some(Code::SubscriberFlooded.with(text))
 }
 
 #[cfg(test)]

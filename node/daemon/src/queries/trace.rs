@@ -145,7 +145,7 @@ pub(crate) async fn serve(shared: Arc<NodeHandles>) {
     }
 }
 
-/// Selects the sessions whose packets the packet threads copy, and adds the copies to the traces. Spawn it as
+/// Selects the sessions whose packets the packet threads copy, and adds the copies to the traces and to the samples of floods. Spawn it as
 /// a task.
 pub(crate) async fn serve_packets(shared: Arc<NodeHandles>) {
     let Some(mut copies) = shared.dataplane.tap().copies() else { return };
@@ -155,9 +155,13 @@ pub(crate) async fn serve_packets(shared: Arc<NodeHandles>) {
 async fn trace_copies(shared: &Arc<NodeHandles>, copies: &mut mpsc::Receiver<CapturedPacket>) {
     let tap = shared.dataplane.tap();
     loop {
-        tap.choose(traced_sessions(shared).await);
+        let (traced, floods) = (traced_sessions(shared).await, &shared.table.published().floods);
+        let (is_traced, sampled) =
+            (traced.is_some(), floods.lock().sampled(holdfast_io::clock::since_boot()));
+        let chosen = traced.into_iter().flatten().chain(sampled);
+        tap.choose((is_traced || sampled.is_some()).then(|| chosen.collect()));
         let missed = tap.take_missed();
-        if missed > 0 {
+        if missed > 0 && is_traced {
             shared.metrics.add(Counter::TracedMissed, missed);
             report_missed_packets(&shared.engine, missed);
         }
@@ -169,7 +173,14 @@ async fn trace_copies(shared: &Arc<NodeHandles>, copies: &mut mpsc::Receiver<Cap
         loop {
             tokio::select! {
                 () = &mut wait => break,
-                Some(copy) = copies.recv() => trace_packet(&shared.engine, &copy),
+                Some(copy) = copies.recv() => {
+                    if is_traced {
+                        trace_packet(&shared.engine, &copy);
+                    }
+                    if !copy.came && floods.lock().add_packet(copy.session, &copy.packet) {
+                        break;
+                    }
+                }
             }
         }
     }

@@ -1,5 +1,5 @@
-//! The queries that the HTTP API and the console need beyond those of the control socket: the problems and
-//! events of the whole cluster, single sessions, and pages of search results.
+//! The queries that the HTTP API and the console need beyond those of the control socket: the problems of the
+//! whole cluster, single sessions, and pages of search results.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,14 +7,11 @@ use std::sync::Arc;
 use holdfast_api::frontend::top_sessions::TopSessionsCollector;
 use holdfast_api::support::RealmFilter;
 use holdfast_api::{
-    ApiError, Condition, ErrorCode, LacInfo, Page, PastCall, SessionInfo, TunnelOrSessionId, WhyReport,
+    ApiError, Condition, ErrorCode, LacInfo, Page, SessionInfo, TunnelOrSessionId, WhyReport,
 };
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_monitoring::history::CallEvent;
 use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::names;
-use tokio::sync::broadcast;
-use tokio::sync::broadcast::error::RecvError;
 
 use super::search::FoundSession;
 use super::{diagnosis, realm_view, search, status_warnings, why};
@@ -27,22 +24,6 @@ const SEARCH_COUNTED: usize = 2_000;
 
 /// The number of subscribers that a search lists at once.
 pub const SEARCH_PAGE: usize = super::local_diagnosis::SESSIONS_MAX;
-
-/// Something that happened to a call.
-#[derive(Debug)]
-pub enum CallNotification {
-    Online(Box<SessionInfo>),
-    Ended(Box<PastCall>),
-    /// This many events were lost because the reader was too slow.
-    Missed(u64),
-}
-
-/// A stream of the logins and ended calls of the whole cluster.
-#[derive(Debug)]
-pub struct CallNotificationStream {
-    backend: Arc<NodeBackend>,
-    events: broadcast::Receiver<CallEvent>,
-}
 
 impl MemberRpc {
     /// All current problems, the newest first. `lacs` is the answer of `NodeBackend::lacs`.
@@ -59,14 +40,6 @@ impl MemberRpc {
     /// Returns the configuration, the counters and the in-memory index of tunnels and sessions.
     pub fn common(&self) -> &RuntimeHandles {
         &self.backend.shared.common
-    }
-
-    /// Subscribes to future logins and ended calls.
-    pub fn follow_calls(&self) -> CallNotificationStream {
-        CallNotificationStream {
-            backend: self.backend.clone(),
-            events: self.backend.process.history.follow(),
-        }
     }
 }
 
@@ -183,20 +156,5 @@ impl NodeBackend {
             Ok(work(&node, found))
         })
         .await
-    }
-}
-
-impl CallNotificationStream {
-    /// Waits for the next event. Returns `None` when the node stops.
-    pub async fn next(&mut self) -> Option<CallNotification> {
-        let NodeBackend { shared, process, .. } = &*self.backend;
-        Some(match self.events.recv().await {
-            Ok(CallEvent::Online(ids, row)) => {
-                CallNotification::Online(why::session_info_builder(shared, process)(&(ids, row)).into())
-            }
-            Ok(CallEvent::Ended(record)) => CallNotification::Ended(why::past_call(&record).into()),
-            Ok(CallEvent::Missed(count)) | Err(RecvError::Lagged(count)) => CallNotification::Missed(count),
-            Err(RecvError::Closed) => return None,
-        })
     }
 }

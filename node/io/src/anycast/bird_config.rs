@@ -11,7 +11,7 @@ use std::fmt::{self, Write};
 use std::net::IpAddr;
 use std::num::NonZeroU16;
 
-use holdfast_config::values::community::{Community, METRICS_PER_TAG};
+use holdfast_config::values::community::{BLACKHOLE_TAG, METRICS_PER_TAG};
 use holdfast_config::{AnycastConfig, Config, Secret};
 use ipnet::IpNet;
 
@@ -241,10 +241,7 @@ fn write_filter(
         .collect::<Vec<_>>()
         .join(" || ");
     // The thousands of a metric are the route's tag, and BIRD has no operator for the remainder.
-    let metric = match anycast.communities.is_empty() {
-        true => "krt_metric".to_owned(),
-        false => format!("(krt_metric - (krt_metric / {METRICS_PER_TAG}) * {METRICS_PER_TAG})"),
-    };
+    let metric = format!("(krt_metric - (krt_metric / {METRICS_PER_TAG}) * {METRICS_PER_TAG})");
     writeln!(
         to,
         "# A node without a quorum, or without a route to the LACs or the core, is the last resort:\n\
@@ -266,14 +263,11 @@ fn write_filter(
 }
 
 fn write_communities(to: &mut String, anycast: &AnycastConfig) -> fmt::Result {
-    for entry in &anycast.communities {
-        let add = match entry.community {
-            Community::Standard(asn, value) => format!("bgp_community.add(({asn}, {value}))"),
-            Community::Large(asn, first, second) => {
-                format!("bgp_large_community.add(({asn}, {first}, {second}))")
-            }
-        };
-        writeln!(to, "\tif krt_metric / {METRICS_PER_TAG} = {} then {add};", entry.tag)?;
+    let tagged = anycast.communities.iter().map(|entry| (entry.tag, entry.community));
+    for (tag, community) in tagged.chain(anycast.blackhole_communities.iter().map(|it| (BLACKHOLE_TAG, *it)))
+    {
+        let (value, attribute) = community.in_bird();
+        writeln!(to, "\tif krt_metric / {METRICS_PER_TAG} = {tag} then {attribute}.add({value});")?;
     }
     Ok(())
 }

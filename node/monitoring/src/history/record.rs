@@ -80,6 +80,21 @@ pub struct CallRecord {
     /// The first address for DHCPv6. The link prefix or one of the routes contains it.
     #[prost(bytes = "vec", tag = "25")]
     pub ipv6_address: Vec<u8>,
+    /// Absent for a call that never had a row, and until the upgrade is finalized.
+    #[prost(message, optional, tag = "26")]
+    pub order: Option<CallOrder>,
+}
+
+/// The place of a call among all others, which is the same on every member.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct CallOrder {
+    /// The ends of calls are numbered from 1.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(uint64, tag = "2")]
+    pub ended_table_ms: u64,
+    #[prost(uint64, optional, tag = "3")]
+    pub opened_table_ms: Option<u64>,
 }
 
 impl CallRecord {

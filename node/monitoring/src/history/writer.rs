@@ -18,7 +18,7 @@ use holdfast_io::tasks::Task;
 use holdfast_members::call_history_messages;
 use holdfast_protocol::SessionIds;
 use holdfast_table::RuntimeHandles;
-use holdfast_table::ended_calls::{EndedCall, HistoryEvent, RefusedTunnelOrCall};
+use holdfast_table::ended_calls::{EndedCall, HistoryEvent, Position, RefusedTunnelOrCall};
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::{names, throttled};
 use parking_lot::Mutex;
@@ -32,7 +32,7 @@ use super::index::{HistoryBlockIndex, TERMS_BYTES_MAX};
 use super::outages::OutageMonitor;
 use super::search::{HistoryReader, of_user};
 use super::table_erasure::CompactionScheduler;
-use super::{CallRecord, disk, offline_log, refusal_deduplication, table_backup_search};
+use super::{CallOrder, CallRecord, disk, offline_log, refusal_deduplication, table_backup_search};
 use crate::quality::LineQualityHandle;
 use crate::timeline::Timeline;
 
@@ -60,9 +60,9 @@ const EVENT_STREAM_CAPACITY: usize = 16_384;
 /// A subscriber has come online, or a call has ended.
 #[derive(Clone, Debug)]
 pub enum CallEvent {
-    Online(SessionIds, Arc<SessionRow>),
+    Online(SessionIds, Arc<SessionRow>, Position),
     Ended(Arc<CallRecord>),
-    /// This many `Online` events were dropped.
+    /// At least this many events were dropped.
     Missed(u64),
 }
 
@@ -157,11 +157,16 @@ impl CallHistory {
         self.is_behind.load(Relaxed)
     }
 
-    /// Waits until the calls that have just ended can be found.
+    /// Waits briefly until the calls that have just ended can be found.
     pub async fn flush(&self) {
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.flush_all()).await;
+    }
+
+    /// Waits for that as long as it takes.
+    pub async fn flush_all(&self) {
         let (reply, flushed) = tokio::sync::oneshot::channel();
         self.common.table.published().calls_over.note(&self.common.metrics, HistoryEvent::Flush(reply));
-        let _ = tokio::time::timeout(FLUSH_TIMEOUT, flushed).await;
+        let _ = flushed.await;
     }
 
     /// Returns a reader as soon as no other search is running. The wait does not block a thread.
@@ -227,9 +232,9 @@ impl HistoryWriter {
                         let _ = reply.send(());
                     }
                     HistoryEvent::Look => self.prune(),
-                    HistoryEvent::Online(ids, row) => {
+                    HistoryEvent::Online(ids, row, at) => {
                         self.outages.note_online(ids.0, &row);
-                        self.publish(|| CallEvent::Online(ids, row));
+                        self.publish(|| CallEvent::Online(ids, row, at));
                     }
                     event => {
                         // One call that causes a panic must not cost the whole batch.
@@ -299,12 +304,10 @@ impl HistoryWriter {
     fn record_ended_call(&self, over: &EndedCall) -> Option<CallRecord> {
         let reason = over.reason.as_deref();
         let ids = (over.tunnel, over.row.id()?);
-        // This call was already recorded when the other session replaced it, with details that its row no
-        // longer has.
-        if over.row.ppp.is_none() && reason.is_some_and(|reason| reason.why() == Why::Replaced) {
-            return None;
-        }
-        let mut record = CallRecord::of_session(&over.row, reason, over.table_ms, over.elapsed_ms);
+        let Position { table_ms: ended_table_ms, call_ends } = over.position;
+        let mut record = CallRecord::of_session(&over.row, reason, ended_table_ms, over.elapsed_ms);
+        let opened_table_ms = holdfast_table::ended_calls::opened_table_ms(&over.row);
+        record.order = call_ends.map(|number| CallOrder { number, ended_table_ms, opened_table_ms });
         record.over_ms = event_time_ms(over.unix_s);
         record.vrf.clone_from(&over.vrf);
         record.unverified.clone_from(&over.unverified);

@@ -34,6 +34,15 @@ impl FilterCombination {
         let any = !service.filters.is_empty() || !service.rules.is_empty();
         any.then(|| Self { filters: service.filters.clone(), rules: service.rules.clone() })
     }
+
+    /// Adds rules that drop the downloads of these networks.
+    pub(super) fn denying(own: Option<Self>, nets: &[ipnet::IpNet]) -> Option<Self> {
+        nets.iter().fold(own, |combination, net| {
+            let mut combination = combination.unwrap_or_default();
+            combination.rules.insert(0, format!("deny out ip from any to {net}"));
+            Some(combination)
+        })
+    }
 }
 
 #[derive(Debug)]

@@ -80,6 +80,7 @@ struct PendingRouteChanges {
     /// Empty for a session that no longer has any.
     offsets: tags::SessionOffsets,
     pools: Option<PoolNetworks>,
+    blackholes: Option<BTreeSet<IpNet>>,
     owned: Option<BTreeSet<Group>>,
 }
 
@@ -120,6 +121,10 @@ impl RouteSync {
         self.changes.pools = Some(pools);
     }
 
+    pub(crate) fn set_blackholes(&mut self, all: BTreeSet<IpNet>) {
+        self.changes.blackholes = Some(all);
+    }
+
     /// Sets the metric offsets of a session's routes. [`Self::set_row`] must follow.
     pub(crate) fn set_offsets(&mut self, ids: SessionIds, offsets: Option<MetricOffsets>) {
         if self.thread.is_some() && (self.tagged.remove(&ids) || offsets.is_some()) {
@@ -151,7 +156,10 @@ impl RouteSync {
         );
         let changes = &mut self.changes;
         changes.owned = owned.or(changes.owned.take());
-        let is_due = !changes.rows.is_empty() || changes.pools.is_some() || changes.owned.is_some();
+        let is_due = !changes.rows.is_empty()
+            || changes.pools.is_some()
+            || changes.owned.is_some()
+            || changes.blackholes.is_some();
         if let Some((sender, _)) = self.thread.as_ref().filter(|(sender, _)| is_due && !sender.is_full()) {
             sender
                 .send(std::mem::take(changes))

@@ -75,7 +75,7 @@ impl ForwardingUpdater {
         }
         let before = before.as_ref();
         let row = &self.routed(row);
-        let filters = self.update_filters(before.map(|before| &*before.row), Some(row));
+        let filters = self.update_filters(ids, before.map(|before| &*before.row), Some(row));
         self.update_addressing(ids, before, row, is_served);
         if !is_served {
             return;
@@ -200,7 +200,7 @@ impl ForwardingUpdater {
         let old = facts.as_ref().map(|facts| &facts.row.grant);
         self.directory.withheld().update(ids, old.map_or(&[], Grant::withheld), &[]);
         self.update_prefixes(ids, old, None);
-        self.update_filters(facts.as_ref().map(|facts| &*facts.row), None);
+        self.update_filters(ids, facts.as_ref().map(|facts| &*facts.row), None);
         let held = facts.and_then(|facts| facts.address);
         if let Some(address) = held {
             let mut pools = self.pools.pools.lock().expect("the lock is not poisoned");
@@ -293,8 +293,15 @@ impl ForwardingUpdater {
 
     /// Returns the number of the session's filter combination, after sending any new filter set to the packet
     /// threads.
-    fn update_filters(&mut self, before: Option<&SessionRow>, now: Option<&SessionRow>) -> u16 {
-        let [before, now] = [before, now].map(|row| row.and_then(FilterCombination::of));
+    fn update_filters(
+        &mut self,
+        ids: SessionIds,
+        before: Option<&SessionRow>,
+        now: Option<&SessionRow>,
+    ) -> u16 {
+        let [dropped_before, dropped] = self.blackholes.set_session(ids, now);
+        let [before, now] = [(before, dropped_before), (now, dropped)]
+            .map(|(row, dropped)| FilterCombination::denying(row.and_then(FilterCombination::of), &dropped));
         let (number, update) = self.combinations.settle(before.as_ref(), now.as_ref());
         if let Some(update) = update {
             self.dataplane.update(update);

@@ -182,6 +182,7 @@ impl SessionIndexEntry {
 /// Thread-safe indexes of all tunnels and sessions in the table.
 #[derive(Debug, Default)]
 pub struct TunnelSessionIndex {
+    pub blackholes: arc_swap::ArcSwap<crate::forwarding::blackholes::ActiveBlackholes>,
     peers: DashMap<PeerAddressAndTunnelId, ExistingPeerTunnel>,
     tunnels: DashMap<TunnelId, TunnelIndexEntry, BuildTrustedKeyHasher>,
     ids: TunnelIdAllocator,

@@ -280,6 +280,14 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
         operator.send("POST", "/api/v1/cluster/change", &drain.to_string()).status == 200
     });
     assert_eq!(survey.ask("operate", "POST /cluster/change", "", drain)["nodes"][2]["groups"], 0);
+    let blackhole =
+        survey.ask("operate", "POST /blackholes", "", json!({ "address": "100.64.0.99", "for": "1h" }));
+    assert_eq!(
+        [&blackhole["network"], &survey.get("read", "/blackholes", "")[0]["network"]],
+        ["100.64.0.99/32"; 2]
+    );
+    survey.ask("operate", "DELETE /blackholes/{address}", "100.64.0.99", Value::Null);
+    assert_eq!(survey.get("read", "/blackholes", ""), json!([]));
     let (path, body) = ("/api/v1/problems/dismiss", json!({ "subject": "retired" }));
     let (client, _) = survey.check_access("operate", "POST /problems/dismiss", path, &body);
     assert_eq!(client.send("POST", path, &body.to_string()).status, 404);

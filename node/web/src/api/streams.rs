@@ -17,7 +17,7 @@ use holdfast_api::{
     TraceLine,
 };
 use holdfast_config::Role;
-use holdfast_daemon::queries::web_queries::CallNotification;
+use holdfast_daemon::queries::call_events::{CallEvents, CallNotification, EventId};
 use holdfast_telemetry::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -59,14 +59,14 @@ pub(super) fn routes() -> ApiRouter {
 #[serde(rename_all = "snake_case")]
 enum StreamEvent {
     /// A subscriber has come online.
-    SessionOnline(Box<SessionInfo>),
+    SessionOnline(Timed<SessionInfo>),
     /// A session has ended, or a call has failed.
-    CallEnded(Box<PastCall>),
+    CallEnded(Timed<PastCall>),
     /// A problem has begun, or it existed when the stream began.
-    ProblemRaised(Condition),
+    ProblemRaised(Timed<Condition>),
     /// A problem has ended.
-    ProblemCleared(Condition),
-    /// The client has read too slowly, and has missed this many events.
+    ProblemCleared(Timed<Condition>),
+    /// There is a gap: at least this many events cannot be replayed.
     Missed(u64),
     /// A line of a trace.
     Trace(Box<TraceLine>),
@@ -78,6 +78,14 @@ enum StreamEvent {
     Failed(ApiError),
     /// The trace has reached its time limit.
     End {},
+}
+
+#[derive(Serialize, ToSchema)]
+struct Timed<T> {
+    /// When it happened.
+    time_unix_s: u64,
+    #[serde(flatten)]
+    about: Box<T>,
 }
 
 /// Permission to run one event stream. The stream ends if the account loses its role.
@@ -167,13 +175,30 @@ impl EventSender {
         let _ = self.0.try_send(Ok(encoded(&event)));
     }
 
-    async fn send_changes(&self, before: &Problems, now: &Problems) {
+    /// The ID comes last, so that a script that reads line by line saves it after it has handled the event.
+    async fn send_with_id(&self, event: Option<StreamEvent>, id: EventId) {
+        let _ = self.0.send(Ok(event.as_ref().map(encoded).unwrap_or_default().id(id.to_string()))).await;
+    }
+
+    async fn send_changes(&self, before: &Problems, now: &Problems, id: EventId) {
         let only_in = |one: &Problems, other: &Problems| {
-            Vec::from_iter(one.iter().filter(|(key, _)| !other.contains_key(key)).map(|(_, it)| it.clone()))
+            Vec::from_iter(
+                one.iter().filter(|(key, _)| !other.contains_key(key)).map(|(_, it)| Box::new(it.clone())),
+            )
         };
-        let cleared = only_in(before, now).into_iter().map(StreamEvent::ProblemCleared);
-        for event in cleared.chain(only_in(now, before).into_iter().map(StreamEvent::ProblemRaised)) {
-            self.send(event).await;
+        for about in only_in(before, now) {
+            self.send_with_id(
+                Some(StreamEvent::ProblemCleared(Timed { time_unix_s: now_unix_s(), about })),
+                id,
+            )
+            .await;
+        }
+        for about in only_in(now, before) {
+            self.send_with_id(
+                Some(StreamEvent::ProblemRaised(Timed { time_unix_s: about.since_unix_s, about })),
+                id,
+            )
+            .await;
         }
     }
 }
@@ -186,42 +211,65 @@ fn encoded(event: &StreamEvent) -> Event {
 
 /// Follow the logins, ended calls and problems of the whole cluster
 ///
-/// The events are `session_online`, `call_ended`, `problem_raised`, `problem_cleared` and `missed`. Events
-/// from before the request are not repeated, but the stream begins with the current problems.
+/// The events are `session_online`, `call_ended`, `problem_raised`, `problem_cleared` and `missed`. With `Last-Event-ID`,
+/// the stream first replays the starts and ends since that event. Every stream reports the current problems.
 #[utoipa::path(get, path = "/events", tag = "subscribers", security(("token" = ["read"])),
+    params(("Last-Event-ID" = Option<String>, Header, description = "The `id` of the last event that was handled, from any member.")),
     responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
 async fn events(web: WebStateExtractor, Realms(realms): Realms, stream: StreamPermit) -> Result<Response> {
+    let last = stream.headers.get("last-event-id").filter(|id| !id.is_empty());
+    let last = last.map(|id| id.to_str().unwrap_or_default().parse::<EventId>()).transpose();
+    let last = last.map_err(RequestFailure::bad_request)?;
     let slot = web.limits.event_streams.open_stream(&stream.caller.account.name)?;
-    let (mut calls, mut problems) = (web.members.follow_calls(), web.backend().follow_problems());
+    let (mut calls, mut problems) =
+        (CallEvents::follow(web.backend().clone(), last).await?, web.backend().follow_problems());
     problems.mark_changed();
     Ok(stream.run(slot, |events| async move {
-        let mut known = Problems::new();
+        let (mut known, mut last, mut id_sent_at) = (Problems::new(), last, now_unix_s());
+        let mut cut_off = std::pin::pin!(web.backend().until_cut_off());
         loop {
-            tokio::select! {
-                Some(change) = calls.next() => {
-                    if let CallNotification::Missed(count) = change {
-                        web.metrics().add(Counter::WebEventsMissed, count);
+            // It must not be cancelled while it catches up.
+            let mut next = std::pin::pin!(calls.next());
+            let next = loop {
+                tokio::select! {
+                    next = &mut next => break next,
+                    error = &mut cut_off => return events.send(StreamEvent::Failed(error)).await,
+                    Ok(()) = problems.changed(), if realms.is_none() && last.is_some() => {
+                        let now = problems.borrow_and_update().iter().map(|it| (it.identity(), it.clone())).collect();
+                        events.send_changes(&known, &now, last.unwrap_or_default()).await;
+                        known = now;
                     }
-                    let visible = match &realms {
-                        Some(view) => view.notification(change),
-                        None => Some(change),
-                    };
-                    events.send(match visible {
-                        Some(CallNotification::Online(session)) => StreamEvent::SessionOnline(session),
-                        Some(CallNotification::Ended(call)) => StreamEvent::CallEnded(call),
-                        Some(CallNotification::Missed(count)) => StreamEvent::Missed(count),
-                        None => continue,
-                    }).await;
                 }
-                Ok(()) = problems.changed(), if realms.is_none() => {
-                    let now = problems.borrow_and_update().iter().map(|it| (it.identity(), it.clone())).collect();
-                    events.send_changes(&known, &now).await;
-                    known = now;
-                }
-                else => return,
+            };
+            let Some((change, id)) = next else { return };
+            last = Some(id);
+            if let Some(CallNotification::Missed(count)) = change {
+                web.metrics().add(Counter::WebEventsMissed, count);
             }
+            let change = match (change, &realms) {
+                (Some(change), Some(view)) => match view.notification(change) {
+                    // The ID of a quiet realm must advance too, but not reveal each call of the others.
+                    None if now_unix_s() < id_sent_at + CHECK_INTERVAL.as_secs() * 12 => continue,
+                    own => own,
+                },
+                (change, _) => change,
+            };
+            id_sent_at = now_unix_s();
+            events.send_with_id(change.map(StreamEvent::from), id).await;
         }
     }))
+}
+
+impl From<CallNotification> for StreamEvent {
+    fn from(change: CallNotification) -> Self {
+        match change {
+            CallNotification::Online(about, time_unix_s) => Self::SessionOnline(Timed { time_unix_s, about }),
+            CallNotification::Ended(about) => {
+                Self::CallEnded(Timed { time_unix_s: about.over_unix_s, about })
+            }
+            CallNotification::Missed(count) => Self::Missed(count),
+        }
+    }
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -285,6 +285,7 @@ fn session_card(session: &SessionInfo, report: &WhyReport, frame: &PageLayout, p
                 h2 { "Session " (ids) }
                 @if report.sessions_total > 1 { a href=(url_of(session)) { "Show only this line" } }
                 @if frame.has_role(Role::Support) { (disconnect_form(session, &ids, frame, page)) }
+                @if frame.has_role(Role::Operate) { (super::blackholes::form(session, frame, page)) }
             }
             dl.details {
                 @for row in rows {

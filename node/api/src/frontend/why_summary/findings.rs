@@ -1,5 +1,6 @@
 //! Diagnoses the problems of a session that is online or connecting. This module does no I/O.
 
+mod attacks;
 mod rate_limits;
 
 use crate::{Diagnosis, DropCount, ReportedSessionKind, SessionInfo, TunnelIpsec, Unserved};
@@ -47,8 +48,9 @@ pub(crate) fn check_pseudowire(session: &SessionInfo) -> Vec<DiagnosisFinding> {
 
 /// Returns the findings for an online session, the most serious first.
 pub(crate) fn check_session(session: &SessionInfo) -> Vec<DiagnosisFinding> {
-    let diagnosis = session.diagnosis.clone().unwrap_or_default();
-    let mut findings = check_tunnels(session, &diagnosis);
+    let mut diagnosis = session.diagnosis.clone().unwrap_or_default();
+    let mut findings = attacks::findings(session, &mut diagnosis);
+    findings.extend(check_tunnels(session, &diagnosis));
     findings.extend(unverified(session));
     findings.extend(diagnosis.wants_multilink.then(|| {
         let text = "The CPE has asked for multilink PPP, which Holdfast does not support, so this line works on its own. \

@@ -77,12 +77,16 @@ fn bird(router: &Router, anycast: &AnycastConfig, peerings: &[Peering]) -> Strin
         );
     }
     for Peering { version: v, links, accepted, announced } in peerings {
-        let filter = |patterns: Vec<String>| match patterns.join(", ") {
+        let import = match Vec::from_iter(accepted.iter().map(|net| format!("{net}+"))).join(", ") {
+            none if none.is_empty() => "none".to_owned(),
+            list => format!(
+                "filter {{\n    if net !~ [ {list} ] then reject;\n    if (65535, 666) ~ bgp_community then dest = RTD_BLACKHOLE;\n    accept;\n  }}"
+            ),
+        };
+        let export = match Vec::from_iter(announced.iter().map(IpNet::to_string)).join(", ") {
             none if none.is_empty() => "none".to_owned(),
             list => format!("where net ~ [ {list} ]"),
         };
-        let import = filter(accepted.iter().map(|net| format!("{net}+")).collect());
-        let export = filter(announced.iter().map(IpNet::to_string).collect());
         let announced = lines(announced, |net| format!("  route {net} unreachable;"));
         let unused = lines(accepted, |net| format!("  route {net} blackhole;"));
         let sessions = lines((1..).zip(links), |(number, link)| {
@@ -139,6 +143,22 @@ fn frr(router: &Router, anycast: &AnycastConfig, peerings: &[Peering]) -> String
             )
         });
         text += &lines(announced, |net| format!("{ip} prefix-list TO-LNS{v} permit {net}"));
+        // FRR discards only by way of a next hop. These are from RFC 7600 and RFC 6666.
+        let (discard, next_hop) = match v {
+            4 => ("192.0.0.8/32", "ip next-hop 192.0.0.8"),
+            _ => ("100::1/128", "ipv6 next-hop global 100::1\n set ipv6 next-hop prefer-global"),
+        };
+        text += &format!(
+            "{ip} route {discard} blackhole
+bgp community-list standard BLACKHOLE{v} permit blackhole
+route-map DISCARD{v} permit 10
+ match community BLACKHOLE{v}
+ set {next_hop}
+exit
+route-map DISCARD{v} permit 20
+exit
+"
+        );
         let bfd = if interval > 0 { format!(" neighbor LNS{v} bfd profile lns\n") } else { String::new() };
         let unchecked = if announced.iter().any(|net| net.prefix_len() > 0) {
             " no bgp network import-check\n"
@@ -156,9 +176,11 @@ fn frr(router: &Router, anycast: &AnycastConfig, peerings: &[Peering]) -> String
 {unchecked} neighbor LNS{v} peer-group
  neighbor LNS{v} remote-as {local_as}
  neighbor LNS{v} timers 3 9
+ neighbor LNS{v} disable-connected-check
 {bfd}{ranges} address-family ipv{v} unicast
   neighbor LNS{v} activate
   neighbor LNS{v} prefix-list FROM-LNS{v} in
+  neighbor LNS{v} route-map DISCARD{v} in
   neighbor LNS{v} prefix-list TO-LNS{v} out
 {networks}  maximum-paths 16
  exit-address-family

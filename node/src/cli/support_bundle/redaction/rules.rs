@@ -95,7 +95,7 @@ pub(crate) const PROBLEMS: &[(Rule, Rule, &str)] = &[
     (Public, PersonalAddresses, "no_tun vrf_down no_route_to_lacs no_route_to_core not_announced ipsec"),
     (PersonalAddresses, PersonalAddresses, "host_state fast_path_missed nic_overflow"),
     (Personal, PersonalText, "trunk_down unknown_names lac_silent lac_loss"),
-    (Public, Public, "mass_redial rebalance_incomplete test_account_fails unverified_sessions"),
+    (Public, Public, "mass_redial rebalance_incomplete test_account_fails unverified_sessions subscriber_flooded"),
     (Public, PersonalText, "record_unanswered"),
     (Public, Public, "records_without_server records_undelivered"),
     (Public, Foreign, "logins_unanswered logins_rejected ipv6_withheld"),

@@ -1,10 +1,11 @@
 //! Follows which announced networks have BGP communities. If several sessions have a network, the tag of the preferred
 //! session applies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::AnycastConfig;
+use holdfast_config::values::community::{BLACKHOLE_TAG, METRICS_PER_TAG};
 use holdfast_io::anycast::SubscriberRoutes;
 use holdfast_io::anycast::announcer::MetricOffsets;
 use holdfast_protocol::SessionIds;
@@ -33,10 +34,12 @@ impl AnnouncedOffsets {
         nets: &[IpNet],
         routes: &SubscriberRoutes,
         sessions: &SessionOffsets,
+        blackholes: &BTreeSet<IpNet>,
     ) -> MetricOffsets {
-        let has_tags = !sessions.is_empty() || !self.0.is_empty();
+        let has_tags = !sessions.is_empty() || !self.0.is_empty() || !blackholes.is_empty();
         let change = |net: &IpNet| {
-            let offset = routes.session_of(*net).and_then(|ids| sessions.get(&ids)?.get(net).copied());
+            let own = routes.session_of(*net).and_then(|ids| sessions.get(&ids)?.get(net).copied());
+            let offset = blackholes.contains(net).then_some(BLACKHOLE_TAG * METRICS_PER_TAG).or(own);
             let before = match offset {
                 Some(offset) => self.0.insert(*net, offset),
                 None => self.0.remove(net),
@@ -64,7 +67,7 @@ mod tests {
         let changes = [(3, true), (2, true), (1, true), (1, false), (3, false), (2, false)].map(
             |(metric, is_gained)| {
                 routes.set(net, Some((u32::from(metric), Reverse(0), ids(metric))), is_gained);
-                announced.update(&routes.take_changed(), &routes, &sessions).remove(&net)
+                announced.update(&routes.take_changed(), &routes, &sessions, &BTreeSet::new()).remove(&net)
             },
         );
         assert_eq!(changes, [None, Some(7), Some(0), Some(7), None, Some(0)]);

@@ -35,18 +35,23 @@ pub(super) fn run(
     directory: &TunnelSessionIndex,
     vrfs: &VrfMonitor,
 ) {
-    let (mut all, mut offsets, mut has_warned) = (PerVrf::default(), SessionOffsets::new(), false);
+    let (mut all, mut offsets, mut has_warned) =
+        (PerVrf::<RouteSyncWorker>::default(), SessionOffsets::new(), false);
     let mut vrf_routes = kernel.as_ref().map(KernelRoutes::of_vrfs);
     // The first changes are the whole table. Until then, the routes of an earlier process stay.
     let mut next = changes.recv().map_err(RecvTimeoutError::from);
     while !matches!(next, Err(RecvTimeoutError::Disconnected)) {
-        apply(&mut all, &mut offsets, next.unwrap_or_default());
+        let mut changes_now = next.unwrap_or_default();
+        let before =
+            changes_now.blackholes.take().map(|now| std::mem::replace(&mut all.default.blackholes, now));
+        apply(&mut all, &mut offsets, changes_now);
         directory.set_networks_outside_pools(all.values().map(|routes| routes.outside.networks()).sum());
         let routes = &mut all.default;
-        let changed = routes.outside.take_changed();
+        let mut changed = routes.outside.take_changed();
+        changed.extend(before.iter().flat_map(|before| before.symmetric_difference(&routes.blackholes)));
         let networks = presence.and_then(|_| routes.announcement(&changed));
         let outside = &routes.outside;
-        let new_offsets = routes.offsets.update(&changed, outside, &offsets);
+        let new_offsets = routes.offsets.update(&changed, outside, &offsets, &routes.blackholes);
         // Update the kernel first, so that the traffic that an announcement attracts finds its route.
         if let Some(kernel) = &mut kernel {
             kernel.update(changed, |net| outside.wholes().contains(net) || outside.group_of(*net).is_some());
@@ -98,7 +103,11 @@ fn pass_on_vrf_changes(
     for (vrf, routes) in all.iter_mut().filter(|(vrf, _)| !vrf.is_default()) {
         let changed = routes.outside.take_changed();
         if let Some((kernel, networks)) = kernel.as_mut().zip(routes.announcement(&changed)) {
-            kernel.set_networks(vrf, networks, routes.offsets.update(&changed, &routes.outside, offsets));
+            kernel.set_networks(
+                vrf,
+                networks,
+                routes.offsets.update(&changed, &routes.outside, offsets, &routes.blackholes),
+            );
         }
     }
 }
@@ -113,6 +122,8 @@ struct RouteSyncWorker {
     offsets: AnnouncedOffsets,
     slices: PoolSliceUsage,
     ipsec: Vec<IpNet>,
+    /// Every node announces them, like the fixed address of a session.
+    blackholes: BTreeSet<IpNet>,
     owned: Arc<BTreeSet<Group>>,
     are_slices_changed: bool,
 }
@@ -165,11 +176,14 @@ impl RouteSyncWorker {
         }
         let mut slices = self.slices.announced(&self.owned);
         slices.extend(self.ipsec.iter().filter(|_| self.owned.contains(&HOLDER_GROUP)));
+        let group = |net: &IpNet| {
+            self.outside.group_of(*net).or(self.blackholes.contains(net).then_some(HOLDER_GROUP))
+        };
         Some(NetworksToAnnounce {
             wholes: self.outside.wholes().clone(),
             slices,
             owned: BTreeSet::clone(&self.owned),
-            outside: changed.iter().map(|net| (*net, self.outside.group_of(*net))).collect(),
+            outside: changed.iter().map(|net| (*net, group(net))).collect(),
         })
     }
 }

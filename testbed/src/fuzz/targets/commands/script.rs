@@ -11,7 +11,7 @@ use holdfast_cluster::commands::{
 use holdfast_cluster::limits::{COMMAND_VERSION, TABLE_TIME_JUMP_MAX_MS};
 use holdfast_cluster::migrate::v17::ExtensionEntry;
 use holdfast_cluster::migrate::v17::extension_change::Action;
-use holdfast_cluster::records::{MultiLine, SessionRow, TunnelRow, TunnelState, Vrf};
+use holdfast_cluster::records::{Blackhole, MultiLine, SessionRow, TunnelRow, TunnelState, Vrf};
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::{ME, rows};
@@ -106,6 +106,10 @@ impl CommandSequenceBuilder {
             13 if argument & 0x40 != 0 => {
                 let nodes = |bit: u8| Vec::from_iter((argument & bit != 0).then_some(OTHER_NODE));
                 self.push(SetMaintenance { before: nodes(1), after: nodes(2) });
+            }
+            13 if argument & 0x20 != 0 => {
+                let until_ms = self.table.elapsed_ms().saturating_add(u64::from(argument >> 2 & 7) * 1_000);
+                self.push(Blackhole::new(([100, 64, 0, argument & 3].into(), 32), until_ms));
             }
             13 => self.push(Assign { from: OTHER_NODE, incarnation: 1, alive: vec![ME.get()], term: 0 }),
             14 if argument & 8 == 0 => self.push(Acknowledge { sequences: vec![sequence] }),

@@ -25,7 +25,10 @@ pub(super) fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec
         ("upstream", up, &session.line_limit_up, has_drops("rate_up"), &diagnosis.rate_up_nodes),
     ];
     let mut findings = Vec::new();
-    for (direction, (limit, now), line, is_held, nodes) in directions {
+    // A flood explains the downstream limit.
+    for (direction, (limit, now), line, is_held, nodes) in
+        directions.into_iter().skip(diagnosis.flood.is_some().into())
+    {
         let share_of = |aggregate: &SessionAggregate| match direction {
             "upstream" => aggregate.share_up_bits_per_second,
             _ => aggregate.share_down_bits_per_second,
