@@ -29,6 +29,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("bird", "bird2"),
     ("ethtool", "ethtool"),
     ("iperf3", "iperf3"),
+    ("curl", "curl"),
     ("setpriv", "util-linux"),
     ("chromium", "chromium"),
     ("chromedriver", "chromium-driver"),
