@@ -212,7 +212,7 @@ def record():
     until("all sessions are online", lambda: online() == 23)
     time.sleep(3)
     silent.set()
-    until("a line is silent", lambda: b'"silent"' in subprocess.run([PROGRAM, "why", "backup", "--json", "--config", "node.toml"], capture_output=True).stdout)
+    until("a line is silent", lambda: b'"role": "silent"' in subprocess.run([PROGRAM, "why", "backup", "--json", "--config", "node.toml"], capture_output=True).stdout)
     # A half-open tunnel, a call without its ICCN, and a call without PPP.
     for last, lost in enumerate([SCCCN, ICCN, DATA], 14):
         relay(f"127.0.0.{last}", NODE, lambda datagram, lost=lost: kind(datagram) != lost and datagram)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use holdfast_host::process::Process;
+use holdfast_lab::process::ProcessGroup;
 use nix::sys::signal::Signal;
 
 use super::*;
@@ -13,8 +13,8 @@ use crate::fixture::others;
 const MANUAL: &str = include_str!("../../../../docs/api.md");
 const LINES: u16 = 100;
 
-/// Runs the manual's script in a PID namespace, which ends its children with it.
-fn start_consumer(cluster: &TestCluster, nodes: &[u8]) -> Process {
+/// Runs the manual's script.
+fn start_consumer(cluster: &TestCluster, nodes: &[u8]) -> ProcessGroup {
     let script = &MANUAL[MANUAL.find("touch last-id").unwrap()..];
     fs::create_dir_all(cluster.path("hooks")).unwrap();
     for event in ["session_online", "call_ended", "missed"] {
@@ -22,11 +22,11 @@ fn start_consumer(cluster: &TestCluster, nodes: &[u8]) -> Process {
         fs::write(&hook, "#!/bin/sh\nprintf '%s\\n' \"$1\" >>seen\n").unwrap();
         fs::set_permissions(hook, fs::Permissions::from_mode(0o755)).unwrap();
     }
-    let mut command = Command::new("unshare");
-    command.args(["--pid", "--kill-child", "sh", "-c", script.split("```").next().unwrap(), "consumer"]);
+    let mut command = Command::new("sh");
+    command.args(["-c", script.split("```").next().unwrap(), "consumer"]);
     command.args(nodes.iter().map(|node| format!("http://{}:9702", cluster.address(*node))));
     command.current_dir(cluster.path("")).env("TOKEN", token("read")).env("no_proxy", "*");
-    let consumer = Process::spawn(&mut command).unwrap();
+    let consumer = ProcessGroup::spawn(&mut command).unwrap();
     cluster.until("it has an ID", || fs::read(cluster.path("last-id")).is_ok_and(|id| !id.is_empty()));
     consumer
 }
@@ -77,7 +77,7 @@ fn loses_no_event(rounds: u16, downtime: Duration) {
             nodes[usize::from(leader) - 1].take().unwrap().stop(Signal::SIGKILL);
             cluster.until_all_groups_owned(survivors[0], &survivors);
         } else if round == rounds / 2 {
-            consumer.take().unwrap().stop(Signal::SIGKILL);
+            drop(consumer.take());
         }
     }
     thread::sleep(downtime);

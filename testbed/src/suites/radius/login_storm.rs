@@ -56,7 +56,8 @@ fn after_an_outage(program: &Path) -> Result<()> {
     }
     let (answers, lost) = (answers.load(Ordering::Relaxed), fixture.counter("radius_server_lost_total")?);
     let users: BTreeSet<Vec<u8>> = radius.requests().into_iter().collect();
-    fixture.expect((answers, lost) == (LINES, 0), || {
+    // If the host pauses, the requests under way miss their login's timeout. An overrun server wastes thousands of answers.
+    fixture.expect((LINES..=LINES + LINES / 100).contains(&answers) && lost == 0, || {
         format!(
             "{LINES} lines took {answers} answers to {} requests, and the server was declared dead {lost} \
              times",
