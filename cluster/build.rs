@@ -16,7 +16,7 @@ const BOXED: &[(&str, &[&str])] = &[
     ("TunnelNotes", &["nas"]),
     ("SessionRow", &["site", "next_lns", "coa_requests", "pseudowire", "ethernet", "nas", "original"]),
     ("PppRow", &["ipcp", "ipv6cp", "mppe"]),
-    ("Grant", &["vrf", "multi_line", "quota", "unverified", "ipv6"]),
+    ("Grant", &["vrf", "multi_line", "quota", "unverified", "ipv6", "intercept"]),
 ];
 
 /// Messages whose absence means the same as their default, and that therefore need no `Option`.

@@ -163,6 +163,7 @@ fn name(kind: &Kind) -> &'static str {
         Kind::Acknowledge(_) => "Acknowledge",
         Kind::Finalize(_) | Kind::FinalizeBackdated(_) => "Finalize",
         Kind::SetBlackhole(_) => "SetBlackhole",
+        Kind::SetIntercept(_) => "SetIntercept",
         Kind::SetMaintenance(_) => "SetMaintenance",
         Kind::SetTimers(_) => "SetTimers",
         Kind::ChangeSharedNetworks(_) => "ChangeSharedNetworks",

@@ -14,6 +14,7 @@ mod apply_result;
 mod blackholes;
 mod digest;
 mod group_balancing;
+mod intercepts;
 mod maintenance;
 mod mppe_sessions;
 mod outbox_eviction;
@@ -43,6 +44,7 @@ pub use accounting_outbox::PendingRecord;
 pub use apply_result::{AddressRefusal, ApplyResult, Effect, Refusal};
 pub use blackholes::Blackholes;
 pub use group_balancing::GroupAssignment;
+pub use intercepts::{InterceptKey, Intercepts};
 pub use rendezvous::winner as preferred_owner;
 pub use shared_networks::SharedNetworks;
 pub(crate) use snapshot_image::{ImageParts, TableImage};
@@ -102,6 +104,7 @@ pub struct Table {
     maintenance: std::collections::BTreeSet<NodeId>,
     call_ends: u64,
     blackholes: Blackholes,
+    intercepts: Intercepts,
     shared_networks: SharedNetworks,
     groups: Vec<Ownership>,
     incarnations: BTreeMap<NodeId, u64>,
@@ -137,6 +140,7 @@ impl Table {
             maintenance: Default::default(),
             call_ends: 0,
             blackholes: Blackholes::default(),
+            intercepts: Intercepts::default(),
             shared_networks: SharedNetworks::default(),
             groups: vec![Ownership::default(); Group::COUNT],
             incarnations: BTreeMap::new(),

@@ -68,6 +68,7 @@ fn table(sessions: u32) -> ForwardingTable {
             name_servers: Arc::default(),
             mtu: 1460,
             mss_clamp: true,
+            is_mirrored: false,
             is_probed: true,
             shared_address: None,
             bond: None,

@@ -9,6 +9,7 @@
  * The kernel allows route lookups only from programs with a GPL-compatible licence. */
 #include "ethernet.h"
 #include "limits.h"
+#include "mirror.h"
 #include "outer.h"
 #include "policer.h"
 #include "rings.h"
@@ -123,6 +124,8 @@ static __always_inline enum outcome switch_frame(struct xdp_md *ctx, const struc
 		return ROOM;
 	count_ppp(datagram->entry, UPSTREAM, octets);
 	count_ppp(entry, DOWNSTREAM, octets);
+	mirror(ctx, datagram->entry, hop->ethernet + front, octets);
+	mirror(ctx, entry, hop->ethernet + front, octets);
 	ip = write_ethernet(ctx, hop, 0);
 	if (!ip || ip + front > (void *)(long)ctx->data_end)
 		return ABORTED;
@@ -197,6 +200,7 @@ static __always_inline int forward_upstream(struct xdp_md *ctx, const struct fra
 		goto slow;
 	/* From here on, the packet can no longer go to the slow path. */
 	count_ppp(info.entry, UPSTREAM, info.octets);
+	mirror(ctx, info.entry, hop.ethernet, info.octets);
 	packet = write_ethernet(ctx, &hop, info.v6);
 	if (!packet || packet + sizeof(struct iphdr) > (void *)(long)ctx->data_end)
 		return abort_frame();
@@ -351,6 +355,7 @@ static __always_inline int forward_downstream(struct xdp_md *ctx, const struct f
 		return abort_frame();
 	count_ppp(info.entry, DOWNSTREAM, info.octets);
 	finish_packet(ctx, hop.ethernet + front, &info, unfinished);
+	mirror(ctx, info.entry, hop.ethernet + front, info.octets);
 	ip = write_ethernet(ctx, &hop, info.entry->traits & OUTER6);
 	if (!ip || !encapsulate(ip, (void *)(long)ctx->data_end, &info, encap, cache))
 		return abort_frame();

@@ -29,7 +29,8 @@ struct flow_entry {
 	__be16 ids[2];		/* tunnel and session ID in the L2TP header: local IDs upstream, the LAC's downstream */
 	__u16 mtu;		/* the largest unfragmented packet to the subscriber; if SWITCHED, the largest frame */
 	__u16 outer_sum;	/* partial checksum of the constant fields of the outer IPv4 header */
-	__u16 filters;		/* identifies the session's combination of filters; 0: none */
+	__u16 filters:15;	/* identifies the session's combination of filters; 0: none */
+	__u16 is_mirrored:1;	/* whether forwarded packets are copied (mirror.h) */
 	__u32 session:22;	/* index of the session's pair of slots, the same in both directions */
 	__u32 vrf:10;		/* 0: the default VRF */
 	__u8 traits;

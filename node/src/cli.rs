@@ -9,6 +9,7 @@ mod cluster;
 mod disconnect;
 mod events;
 mod export_and_forget;
+mod intercept;
 mod keeper;
 mod kubernetes;
 mod lacs;
@@ -189,6 +190,9 @@ enum Command {
     ///
     /// All nodes drop the packets, and announce a route that tells the routers to discard them.
     Blackhole(blackhole::BlackholeArgs),
+    /// Copy a subscriber's packets to a mediation device, for a lawful intercept order
+    #[command(subcommand)]
+    Intercept(intercept::InterceptCommand),
     /// List L2TP tunnels
     Tunnels {
         #[command(flatten)]
@@ -506,6 +510,7 @@ pub fn main(commit: &str) -> ExitCode {
             problems::dismiss(&node, subject, code, format)
         }
         Some(Command::Blackhole(args)) => blackhole::run(&args),
+        Some(Command::Intercept(command)) => intercept::run(command),
         Some(Command::Events(args)) => events::list(args),
         Some(Command::Trace(args)) => trace::trace(args),
         Some(Command::SupportBundle(args)) => support_bundle::run(args),

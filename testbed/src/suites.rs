@@ -9,6 +9,7 @@ pub mod commands;
 mod dependencies;
 mod image;
 mod install;
+mod intercepts;
 pub(crate) mod ipsec;
 mod keeper;
 mod kernel;
@@ -244,6 +245,13 @@ pub(crate) const ALL: &[Suite] = &[
         load: MachineUsage::Waits,
         after: None,
         run: attacks::run,
+    },
+    Suite {
+        name: "intercepts",
+        about: "orders from FreeRADIUS and operators copy exactly the target's packets, on both paths",
+        load: MachineUsage::Waits,
+        after: None,
+        run: intercepts::run,
     },
     Suite {
         name: "vrf",

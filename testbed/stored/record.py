@@ -19,6 +19,8 @@ QUOTA = struct.pack("!I" + 3 * "BBI", 14988, 1, 6, 1_000_000, 2, 6, 2_000_000, 1
 # Framed-IP-Address with a Framed-IP-Netmask or a Framed-Route.
 REPLIES = {"netmask": {8: bytes([198, 51, 100, 10]), 9: bytes([255, 255, 255, 0]), 26: EXPIRY},
            "framed-route": {8: bytes([198, 51, 100, 33]), 22: b"198.51.100.32/27", 26: QUOTA}}
+# Cisco-AVPairs.
+ORDER = [b"li-action=1", b"intercept-id=7", b"md-ip-addr=192.0.2.99", b"md-port=5000"]
 
 
 def section(header, **keys):
@@ -63,7 +65,8 @@ def recorded_node():
         section("[[policy]]", name="backup", multi_line="backup", metric=10),
         section("[[forward]]", name="shops", realms=["shop.example"], endpoints=["127.0.0.7"], secret=SECRET),
         # The server never answers accounting, so its records stay in the table.
-        section("[[radius]]", address=NODE, auth_port=1812, acct_port=9, secret=SECRET),
+        section("[[radius]]", address=NODE, auth_port=1812, acct_port=9, secret=SECRET, intercept=True),
+        section("[[mediation]]", name="md", address="192.0.2.99:5000", header="cisco"),
         section("[aaa]", local="first"),
         user("dual-stack", policy="fibre", routes=["203.0.113.0/28 1"]),
         user("line-rate", policy="dsl"),
@@ -143,7 +146,8 @@ def serve_radius():
     while True:
         request, client = server.recvfrom(4096)
         reply = next((reply for name, reply in REPLIES.items() if name.encode() in request), {})
-        body = b"".join(bytes([number, 2 + len(value)]) + value for number, value in (reply | {80: bytes(16)}).items())
+        order = [(26, struct.pack("!IBB", 9, 1, 2 + len(pair)) + pair) for pair in ORDER if b"netmask" in request]
+        body = b"".join(bytes([number, 2 + len(value)]) + value for number, value in [*reply.items(), *order, (80, bytes(16))])
         head = struct.pack("!BBH", 2, request[1], 20 + len(body))
         body = body[:-16] + hmac.digest(SECRET.encode(), head + request[4:20] + body, "md5")
         server.sendto(head + hashlib.md5(head + request[4:20] + body + SECRET.encode()).digest() + body, client)
@@ -210,6 +214,9 @@ def record():
     start_node("far", far_node())
     node = start_node("node", recorded_node())
     until("all sessions are online", lambda: online() == 23)
+    for words in ["intercept add 8 --device md --user ipv4 --until 2100-01-01", "intercept add 9 --device md --line 030", "intercept end 9",
+                  "blackhole 100.64.0.200 --for 1h"]:
+        subprocess.run([PROGRAM, *words.split(), "--config", "node.toml"], check=True)
     time.sleep(3)
     silent.set()
     until("a line is silent", lambda: b'"role": "silent"' in subprocess.run([PROGRAM, "why", "backup", "--json", "--config", "node.toml"], capture_output=True).stdout)

@@ -20,6 +20,9 @@ pub const MAINTENANCE_VERSION: u32 = 18;
 /// The first version that stores blackholes.
 pub const BLACKHOLE_VERSION: u32 = 18;
 
+/// The first version that stores intercept orders.
+pub const INTERCEPT_VERSION: u32 = 18;
+
 /// The first version that counts the ends of calls.
 pub const CALL_ENDS_VERSION: u32 = 18;
 

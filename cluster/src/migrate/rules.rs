@@ -66,6 +66,7 @@ impl Rules {
             Some(Kind::FinalizeBackdated(_)) => 12,
             Some(Kind::ChangeSharedNetworks(_)) => 13,
             Some(Kind::SetBlackhole(_)) => crate::limits::BLACKHOLE_VERSION,
+            Some(Kind::SetIntercept(_)) => crate::limits::INTERCEPT_VERSION,
             Some(Kind::SetMaintenance(_)) => crate::limits::MAINTENANCE_VERSION,
             _ => 0,
         };

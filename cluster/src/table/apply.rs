@@ -114,6 +114,7 @@ impl Table {
                 Ok(())
             }
             Some(Kind::SetBlackhole(row)) => self.set_blackhole(&row),
+            Some(Kind::SetIntercept(order)) => self.set_intercept(order),
             Some(Kind::SetMaintenance(change)) => self.set_maintenance(&change),
             Some(Kind::SetTimers(step)) => self.timers.after(&step).map(|timers| self.timers = timers),
             Some(Kind::ChangeSharedNetworks(change)) => {
@@ -228,6 +229,7 @@ impl Table {
         self.now_ms += step;
         self.unix_s = tick.unix_s;
         self.expire_blackholes();
+        self.expire_intercepts();
         let now_ms = self.now_ms;
         self.hold_down.retain(|_, since| !id_hold_down_expired(*since, now_ms));
         // Expire session IDs once per tick instead of on each change, because a busy tunnel has thousands in

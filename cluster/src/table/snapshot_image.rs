@@ -54,6 +54,7 @@ impl Table {
             maintenance: self.maintenance.iter().map(|node| node.get()).collect(),
             call_ends: self.call_ends,
             blackholes: self.blackhole_rows(),
+            intercepts: self.intercepts.values().cloned().collect(),
             next_accounting: self.outbox.next,
             accounting_dropped: self.outbox.dropped,
             groups: (0..).zip(&self.groups).map(|(number, group)| group_record(number, group)).collect(),

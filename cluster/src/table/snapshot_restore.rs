@@ -114,6 +114,7 @@ impl Restore {
         table.recovery_id = part.recovery_id;
         table.call_ends = part.call_ends;
         table.restore_blackholes(&part.blackholes);
+        table.restore_intercepts(&part.intercepts);
         table.maintenance = part.maintenance.iter().copied().map(crate::NodeId::new).collect();
         if let Some(row) = &part.timers {
             table.timers = Timers::of_row(row).ok_or(RestoreError::Inconsistent("invalid timers"))?;

@@ -24,6 +24,7 @@ pub mod filter_names;
 pub mod fixed_networks;
 mod free_list;
 mod hold_down;
+pub mod intercept;
 pub mod local_users;
 pub mod policy;
 pub mod pool;
@@ -32,6 +33,7 @@ pub mod radius;
 mod unknown_policy_counts;
 pub mod unverified;
 pub mod vrf;
+pub mod withheld;
 
 pub use address_conflict::FixedAddressClaim;
 pub use attribute_counts::AttributeCounts;

@@ -38,6 +38,7 @@ pub use super::free_list::AllocationRequest;
 use super::free_list::HoldDown;
 pub use super::hold_down::HOLD_DOWN_TIME;
 use super::hold_down::{HoldDownEntry, HoldDownTracker};
+use super::withheld::Withheld;
 
 mod free_addresses;
 mod hold_down_restore;
@@ -60,7 +61,7 @@ pub struct Pools {
     pub(crate) named: Vec<Ipv4Addr>,
     /// Those addresses and the pools' gateways.
     reserved: BTreeSet<Ipv4Addr>,
-    blackholed: BTreeSet<Ipv4Addr>,
+    withheld: Withheld<Ipv4Addr>,
     /// The static addresses of local users.
     fixed: BTreeMap<Ipv4Addr, String>,
     held: BTreeMap<Ipv4Addr, AddressOwner>,
@@ -197,9 +198,9 @@ impl Pools {
         self.pools = pools.iter().map(pool).collect();
     }
 
-    /// Sets the addresses that no new session may get from a pool.
-    pub fn set_blackholed(&mut self, addresses: BTreeSet<Ipv4Addr>) {
-        let changed = &std::mem::replace(&mut self.blackholed, addresses) ^ &self.blackholed;
+    /// Changes the addresses that no new session may get from a pool.
+    pub fn withhold(&mut self, change: impl FnOnce(&mut Withheld<Ipv4Addr>)) {
+        let changed = self.withheld.change(change);
         for at in 0..self.pools.len() {
             if changed.iter().any(|address| contains(&self.pools[at].config, *address)) {
                 self.pools[at].free = self.build_free_list(&self.pools[at].config);
@@ -213,8 +214,8 @@ impl Pools {
         let kept =
             self.reserved_in(config).chain(entries_in_pool(&self.fixed, config).map(|(address, _)| address));
         let kept = kept.chain(entries_in_pool(&self.held, config).map(|(address, _)| address));
-        let blackholed = self.blackholed.iter().filter(|address| contains(config, **address));
-        kept.chain(blackholed).for_each(|address| free.take(*address));
+        let withheld = self.withheld.iter().filter(|address| contains(config, **address));
+        kept.chain(withheld).for_each(|address| free.take(*address));
         for (address, released) in entries_in_pool(&self.released, config) {
             free.take(*address);
             if self.is_dynamic(*address) {
@@ -435,11 +436,11 @@ impl Pools {
         (contains(config, address) && !config.skips(address) && free).then_some(address)
     }
 
-    /// Returns whether the address is neither reserved, fixed nor blackholed.
-    fn is_dynamic(&self, address: Ipv4Addr) -> bool {
+    /// Returns whether the address is neither reserved, fixed nor withheld.
+    pub fn is_dynamic(&self, address: Ipv4Addr) -> bool {
         !self.fixed.contains_key(&address)
             && !self.reserved.contains(&address)
-            && !self.blackholed.contains(&address)
+            && !self.withheld.contains(&address)
     }
 
     fn add_reservation(&mut self, now: Duration, address: Ipv4Addr, user: &str, session: Option<SessionIds>) {

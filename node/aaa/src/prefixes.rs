@@ -23,6 +23,7 @@ use super::address_conflict::{ConflictingSession, DisplacedSession, FixedAddress
 use super::free_list::HoldDown;
 use super::hold_down::HoldDownTracker;
 use super::pool::{AllocationRequest, HOLD_DOWN_TIME, RESERVATION_TIMEOUT};
+use super::withheld::Withheld;
 
 mod free_prefixes;
 mod hold_down_restore;
@@ -37,7 +38,7 @@ pub struct PrefixAllocator {
     pub(crate) named: Vec<std::net::Ipv6Addr>,
     /// The prefixes that no pool assigns: the static ones of local users, and those with one of these addresses.
     fixed: BTreeMap<Ipv6Net, String>,
-    blackholed: BTreeSet<Ipv6Net>,
+    withheld: Withheld<Ipv6Net>,
     held: BTreeMap<Ipv6Net, PrefixOwner>,
     /// The keys of `held`, by their holder.
     of_session: BTreeSet<(SessionIds, Ipv6Net)>,
@@ -182,9 +183,9 @@ impl PrefixAllocator {
         }
     }
 
-    /// Sets the prefixes that no new session may get from a pool.
-    pub fn set_blackholed(&mut self, prefixes: BTreeSet<Ipv6Net>) {
-        let changed = &std::mem::replace(&mut self.blackholed, prefixes) ^ &self.blackholed;
+    /// Changes the prefixes that no new session may get from a pool.
+    pub fn withhold(&mut self, change: impl FnOnce(&mut Withheld<Ipv6Net>)) {
+        let changed = self.withheld.change(change);
         for at in 0..self.pools.len() {
             if changed.iter().any(|prefix| self.pools[at].can_assign(*prefix)) {
                 self.pools[at].free = self.build_free_list(&self.pools[at].prefixes, self.pools[at].length);
@@ -197,14 +198,14 @@ impl PrefixAllocator {
         let mut free = FreePrefixes::new(prefixes, length);
         let fixed = entries_in_pools(&self.fixed, prefixes, length).map(|(prefix, _)| prefix);
         let held = entries_in_pools(&self.held, prefixes, length).map(|(prefix, _)| prefix);
-        let blackholed = self
-            .blackholed
+        let withheld = self
+            .withheld
             .iter()
             .filter(|net| net.prefix_len() == length && prefixes.iter().any(|it| it.contains(*net)));
-        fixed.chain(held).chain(blackholed).for_each(|prefix| free.take(*prefix));
+        fixed.chain(held).chain(withheld).for_each(|prefix| free.take(*prefix));
         for (prefix, released) in entries_in_pools(&self.released, prefixes, length) {
             free.take(*prefix);
-            if !self.fixed.contains_key(prefix) && !self.blackholed.contains(prefix) {
+            if self.is_dynamic(*prefix) {
                 free.add_released(released.rest, *prefix);
             }
         }
@@ -416,8 +417,13 @@ impl PrefixAllocator {
         let prefix = *self.last.get(&(purpose, self.users.key(user)))?;
         // A reload may have changed which names belong to the same user.
         let is_own = self.users.matches(&self.released.get(&prefix)?.user, user);
-        let free = is_own && !self.fixed.contains_key(&prefix) && !self.blackholed.contains(&prefix);
+        let free = is_own && self.is_dynamic(prefix);
         (free && self.pools[at].can_assign(prefix)).then_some(prefix)
+    }
+
+    /// Returns whether the prefix is neither fixed nor withheld.
+    pub fn is_dynamic(&self, prefix: Ipv6Net) -> bool {
+        !self.fixed.contains_key(&prefix) && !self.withheld.contains(&prefix)
     }
 
     fn add_reservation(
@@ -461,9 +467,9 @@ impl PrefixAllocator {
         };
         self.forget_holder(&holder, prefix);
         let PrefixOwner { user, purpose, .. } = holder;
-        let (fixed, is_blackholed) = (self.fixed.contains_key(&prefix), self.blackholed.contains(&prefix));
+        let (fixed, is_dynamic) = (self.fixed.contains_key(&prefix), self.is_dynamic(prefix));
         if let Some(pool) = self.pool_of(prefix).filter(|_| !fixed) {
-            if !is_blackholed {
+            if is_dynamic {
                 pool.free.add_released(rest, prefix);
             }
             self.remember_last(purpose, &user, prefix);

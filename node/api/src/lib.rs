@@ -15,6 +15,7 @@ mod configuration;
 mod customer_line;
 mod finalization;
 pub mod frontend;
+mod intercepts;
 mod ipv6_diagnosis;
 mod line_quality;
 pub mod listener;
@@ -54,6 +55,7 @@ pub use configuration::{
 };
 pub use customer_line::{BondState, CustomerLine, LineRole};
 pub use finalization::{Finalized, PendingFinalization};
+pub use intercepts::{InterceptEvent, InterceptLogEntry, InterceptOperation, InterceptOrder, NewIntercept};
 pub use ipv6_diagnosis::{Ipv6Diagnosis, WithheldValue};
 pub use line_quality::{
     EchoQuirk, FaultParty, LacInfo, LineQuality, LineSymptom, LineVerdict, Measurement, QualityQueryTarget,

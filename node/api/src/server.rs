@@ -225,11 +225,16 @@ fn parse_request(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
 
 /// As [`handle_request`], and records a command in the timeline.
 async fn handle_and_record<B: ApiBackend>(
-    request: Request,
+    mut request: Request,
     operator: impl Future<Output = &String>,
     backend: &B,
     writer: &mut ReplyWriter,
 ) -> io::Result<Result<u64, ApiError>> {
+    // Intercepts have their own audit log.
+    if let Request::Intercept { operator: name, .. } = &mut request {
+        *name = format!("Unix user {}", operator.await);
+        return handle_request(request, backend, writer).await;
+    }
     let action = match OperatorAction::of(&request, backend) {
         Some(action) => Some(action.by(operator.await)),
         None => None,

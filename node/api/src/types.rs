@@ -169,6 +169,14 @@ pub enum Request {
         /// From now on. 0 ends the blackhole.
         seconds: u64,
     },
+    /// Answered by one [`Reply::Intercept`] or [`Reply::InterceptLog`] for each item.
+    Intercept {
+        /// What to do.
+        operation: super::InterceptOperation,
+        /// The server sets it from the socket's peer.
+        #[serde(skip)]
+        operator: String,
+    },
     /// Revokes a node certificate on all members. Answered by [`Reply::Cluster`].
     Revoke {
         /// SHA-256 fingerprint of the certificate, as 64 hexadecimal digits.
@@ -268,6 +276,10 @@ pub enum Reply {
     Problem(Box<super::Condition>),
     /// One item of the response to [`Request::Blackholes`] or [`Request::Blackhole`].
     Blackhole(super::BlackholeInfo),
+    /// An order in the response to [`Request::Intercept`].
+    Intercept(Box<super::InterceptOrder>),
+    /// An entry of the audit log in the response to [`Request::Intercept`].
+    InterceptLog(Box<super::InterceptLogEntry>),
     /// The response to [`Request::Timeline`].
     Timeline(Box<super::TimelineReport>),
     /// The response to [`Request::Cluster`] or [`Request::Revoke`].

@@ -12,7 +12,7 @@ const NOT_SENT: &str = "auth-type expiration login-time simultaneous-use pool-na
     message-authenticator proxy-state event-timestamp";
 
 /// A report must not show who is the target of a lawful intercept.
-const INTERCEPT: [&str; 4] = ["erx-li-", "erx-med-", "huawei-li-", "alc-li-"];
+const INTERCEPT: [&str; 5] = ["cisco-li-", "erx-li-", "erx-med-", "huawei-li-", "alc-li-"];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Pair {

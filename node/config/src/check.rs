@@ -79,6 +79,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
         reader,
     );
     super::sections::aggregate::check(config, reader);
+    super::sections::mediation::check(config, reader);
     filter::check(config, reader);
 }
 

@@ -37,6 +37,7 @@ impl Config {
             pseudowires,
             policies,
             aggregates,
+            mediation,
             filters,
             users,
             anycast,
@@ -80,6 +81,7 @@ impl Config {
         section(visit, "[[lac]]", lacs);
         section(visit, "[[forward]]", forwards);
         section(visit, "[[aggregate]]", aggregates);
+        section(visit, "[[mediation]]", sorted(mediation, |item| &item.name));
         section(visit, "[[rate_attribute]]", &aaa.attributes.rates);
         section(visit, "[[radius]]", sorted(radius, |item| &item.label));
         section(visit, "[[realm]]", sorted(realms, |item| &item.name));

@@ -62,6 +62,7 @@ pub use sections::ipv6_prefixes::{PrefixPoolConfig, UserPrefixes, unfit_prefix};
 pub use sections::l2tp::L2tpConfig;
 pub use sections::lac::LacConfig;
 pub use sections::login::{DefaultPools, Duplicate, LoginConfig, NetmaskRoutes};
+pub use sections::mediation::{MediationConfig, MirrorHeader};
 pub use sections::mppe::Mppe;
 pub(crate) use sections::node_tun_log_api::{ApiConfig, LogConfig, NodeConfig};
 pub use sections::node_tun_log_api::{FILE as STANDARD_FILE, SOCKET as STANDARD_SOCKET, TunConfig, TunMode};

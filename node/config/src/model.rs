@@ -62,6 +62,8 @@ pub struct Config {
     pub policies: Vec<PolicyConfig>,
     /// The rate limits on groups of sessions, in file order. Names are unique.
     pub aggregates: Vec<super::AggregateConfig>,
+    /// The devices that may get the copies of a lawful intercept. Names are unique.
+    pub mediation: Vec<super::MediationConfig>,
     /// The packet filters, in file order. Names are unique.
     pub filters: Vec<FilterConfig>,
     /// Local users in the file's order; names are unique.

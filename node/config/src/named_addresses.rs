@@ -15,7 +15,7 @@ use crate::{AddressSpace, Config, Transport};
 const STANDARD_PORTS: [(u8, u16); 4] = [(UDP, 1812), (UDP, 1813), (UDP, 3799), (TCP, 2083)];
 
 impl Config {
-    /// The RADIUS and CoA ports of the servers and CoA clients, which subscribers must not reach.
+    /// The RADIUS and CoA ports of the servers and CoA clients, and the mediation devices, which subscribers must not reach.
     pub fn closed_ports(&self) -> BTreeSet<ClosedPort> {
         let hosts = self.radius_addresses().chain(self.coa_clients());
         let standard = hosts.flat_map(|host| STANDARD_PORTS.map(|(protocol, port)| (host, protocol, port)));
@@ -24,7 +24,8 @@ impl Config {
             let ports = [server.auth_port, server.acct_port];
             server.addresses.iter().flat_map(move |host| ports.map(|port| (*host, protocol, port)))
         });
-        let used = standard.chain(configured).filter(|(.., port)| *port != 0);
+        let devices = self.mediation.iter().map(|device| (device.address.ip(), UDP, device.address.port()));
+        let used = standard.chain(configured).chain(devices).filter(|(.., port)| *port != 0);
         used.map(|(host, protocol, port)| ClosedPort { host: host.to_canonical(), protocol, port }).collect()
     }
 
@@ -42,6 +43,7 @@ impl Config {
             self.members.iter().flat_map(|it| [&it.neighbours, &it.lac_neighbours, &it.core_neighbours]);
         self.radius_addresses()
             .chain(self.coa_clients())
+            .chain(self.mediation.iter().map(|device| device.address.ip()))
             .chain(endpoints.filter_map(|endpoint| Some(endpoint.address()?.ip())))
             .chain(self.pseudowires.iter().filter_map(|wire| wire.peer))
             .chain(singles(self.lacs.iter().flat_map(|lac| lac.addresses.clone())))

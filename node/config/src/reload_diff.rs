@@ -90,6 +90,7 @@ impl ReloadDiffBuilder {
             list_changes("realm", &old.realms, &new.realms, |realm| &realm.name),
             list_changes("policy", &old.policies, &new.policies, |policy| &policy.name),
             list_changes("aggregate", &old.aggregates, &new.aggregates, |aggregate| &aggregate.name),
+            list_changes("mediation", &old.mediation, &new.mediation, |device| &device.name),
             list_changes("filter", &old.filters, &new.filters, |filter| &filter.name),
             list_changes("user", &old.users, &new.users, |user| &user.name),
             list_changes("account", &old.accounts, &new.accounts, |account| &account.name),

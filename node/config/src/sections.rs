@@ -15,6 +15,7 @@ pub(super) mod ipv6_prefixes;
 pub(super) mod l2tp;
 pub(super) mod lac;
 pub(super) mod login;
+pub(super) mod mediation;
 pub(super) mod mppe;
 pub(super) mod node_tun_log_api;
 pub(super) mod policy;
@@ -86,6 +87,7 @@ pub(crate) const SECTIONS: &[SectionInfo] = &[
     list::<FilterConfig>("filter"),
     list::<UserConfig>("user"),
     list::<AccountConfig>("account"),
+    list::<super::MediationConfig>("mediation"),
 ];
 
 impl SectionInfo {
@@ -154,6 +156,7 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
         http: root.optional_section("http"),
         web: root.has("web").then_some(root.section("web")).map(|s| s.read_with(web::web_rules)),
         accounts: root.each("account", web::account_rules),
+        mediation: root.each("mediation", |_, _| {}),
         secret_files: root.files_read(),
     };
     let (has_echoes, has_history) = (!config.ppp.echo_interval.is_zero(), config.history.days > 0);

@@ -95,6 +95,8 @@ pub struct ProcessState {
     pub problems: problems::ProblemCache,
     /// What reloads have left to do.
     pub reloads: reload::ReloadState,
+    /// The copies and the audit log of lawful intercepts.
+    pub intercepts: crate::InterceptState,
     /// Whether the routers have had this process's routes.
     pub was_announced: std::sync::atomic::AtomicBool,
     /// Whether faults may be injected.

@@ -41,6 +41,8 @@ pub fn spawn(tasks: &mut Tasks, members: &Arc<MemberRpc>, coa_sockets: Vec<CoaSo
     tasks.spawn(Task::optional("first-announcement"), members.backend(), first_announcement::watch);
     tasks.spawn(Task::optional("problem-reports"), members, MemberRpc::keep_reporting);
     tasks.spawn(Task::optional("problem-checks"), members.backend(), problems::keep_checking);
+    tasks.spawn(Task::optional("intercept-audit"), members.backend(), crate::intercepts::keep_auditing);
+    crate::intercepts::start_sender(members.backend());
 }
 
 /// Returns a problem for each task that has panicked recently.

@@ -5,6 +5,7 @@
 //! * Any node accepts a command, and passes it to the session's owner or to the leader if necessary.
 //! * `background` starts the tasks, and reports those that have failed.
 //! * `watchers` are the periodic checks.
+//! * `intercepts` has the lawful intercept orders, the sender of their copies and their audit log.
 //! * `recovery` promotes a node after the loss of a quorum.
 //! * `live_and_ready` and `prometheus` supply the HTTP endpoints, and `systemd_status` reports the health to
 //!   systemd.
@@ -16,6 +17,7 @@ mod backend;
 pub mod background;
 pub mod cluster;
 pub mod commands;
+mod intercepts;
 mod l2tpv3_over_ip;
 mod live_and_ready;
 mod prometheus;
@@ -35,6 +37,7 @@ use std::sync::Arc;
 use holdfast_config::Config;
 
 pub use backend::{NodeBackend, ProcessState};
+pub use intercepts::InterceptState;
 pub use l2tpv3_over_ip::IpTransportState;
 pub use live_and_ready::NodeHealth;
 

@@ -3,6 +3,7 @@
 mod bgp;
 mod mtu;
 mod pools;
+mod probe_sources;
 mod radius;
 
 use std::net::{IpAddr, TcpStream, ToSocketAddrs};

@@ -56,6 +56,7 @@ pub fn session(tunnel: u16, id: u16, address: [u8; 4]) -> SessionEntry {
         name_servers: Arc::default(),
         mtu: 1400,
         mss_clamp: true,
+        is_mirrored: false,
         is_probed: true,
         shared_address: None,
         bond: None,

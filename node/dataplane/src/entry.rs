@@ -96,6 +96,8 @@ pub struct SessionEntry {
     pub mtu: u16,
     /// Whether the TCP MSS is clamped to fit the session's MTU.
     pub mss_clamp: bool,
+    /// Whether the forwarded packets are copied for a lawful intercept. No report may show this.
+    pub is_mirrored: bool,
     /// Whether [probing](crate::probe) is configured for the subscriber's line.
     pub is_probed: bool,
     /// Whether the LAC required sequence numbers (AVP 39).

@@ -84,6 +84,8 @@ pub struct Session {
     pub ipv6: bool,
     /// See [`SessionEntry::mss_clamp`].
     pub mss_clamp: bool,
+    /// See [`SessionEntry::is_mirrored`].
+    pub is_mirrored: bool,
     /// See [`SessionEntry::sequencing`].
     pub sequencing: bool,
     /// Whether [`SessionEntry::mppe`] is set.
@@ -139,7 +141,7 @@ impl Session {
         self.has_address(address) || self.routes.iter().any(|route| route.contains(&address))
     }
 
-    fn ids(&self) -> SessionIds {
+    pub fn ids(&self) -> SessionIds {
         (self.tunnel, self.id)
     }
 

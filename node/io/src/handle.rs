@@ -22,6 +22,7 @@ use super::idle_watch::{self, Sleeper, THREADS_AWAKE, WatcherClock};
 use super::inbound::InboundMessage;
 use super::inter_node::{self, InterNodeTransport, TlsPacketSink};
 use super::mailbox::{self, Mailbox, MailboxSender, OutgoingMessage};
+use super::mirror::MirrorQueue;
 use super::packet_capture::PacketCapture;
 use super::packet_loop::PacketThreadResources;
 use super::pool_probe::PoolProbes;
@@ -90,6 +91,7 @@ struct SharedDataplaneState {
     refused: AtomicU64,
     capture: Arc<PacketCapture>,
     pool_probes: Arc<PoolProbes>,
+    mirror: Arc<MirrorQueue>,
     own_loss: Arc<OwnLoss>,
     rate_samples: Option<Arc<RateSamples>>,
     trunks: Arc<SharedTrunkState>,
@@ -161,6 +163,7 @@ impl Dataplane {
         let forward_until_ms = Arc::new(AtomicU64::new(u64::MAX));
         let synced_until_ms = Arc::new(AtomicU64::new(0));
         let (capture, trunks) = (Arc::<PacketCapture>::default(), Arc::<SharedTrunkState>::default());
+        let mirror = Arc::<MirrorQueue>::default();
         let rate_samples = transport.is_some().then(Arc::<RateSamples>::default);
         let mailboxes: Vec<(Mailbox, MailboxSender)> =
             (0..shards).map(|_| mailbox::open()).collect::<io::Result<_>>()?;
@@ -197,6 +200,7 @@ impl Dataplane {
                 accepted,
                 capture: Arc::clone(&capture),
                 pool_probes: Arc::clone(&pool_probes),
+                mirror: Arc::clone(&mirror),
                 own_loss: Arc::clone(&own_loss),
                 rate_samples: rate_samples.clone(),
                 trunks: Arc::clone(&trunks),
@@ -218,6 +222,7 @@ impl Dataplane {
             refused: AtomicU64::new(0),
             capture,
             pool_probes,
+            mirror,
             own_loss,
             rate_samples,
             trunks,
@@ -234,6 +239,10 @@ impl Dataplane {
 
     pub fn own_loss(&self) -> Arc<OwnLoss> {
         self.inner.own_loss.clone()
+    }
+
+    pub fn mirror(&self) -> &Arc<MirrorQueue> {
+        &self.inner.mirror
     }
 
     pub fn pool_probes(&self) -> &PoolProbes {
@@ -254,6 +263,7 @@ impl Dataplane {
             Ok(fast) => {
                 let (threads, wakes): (_, Vec<_>) =
                     inner.links.iter().map(|link| (link.ring.clone(), link.remote.wake.clone())).unzip();
+                fast.read_copies(Arc::downgrade(&inner.mirror));
                 fast.open_rings(threads, move || wakes.iter().for_each(|wake| wake.notify()));
             }
         }

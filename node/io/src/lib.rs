@@ -38,6 +38,7 @@ pub mod inter_node;
 pub mod ipsec;
 mod kernel_routes;
 mod mailbox;
+pub mod mirror;
 pub mod netlink;
 pub mod packet_capture;
 mod packet_loop;

@@ -117,6 +117,7 @@ pub(crate) struct PacketThreadResources {
     pub(crate) capture: Arc<PacketCapture>,
     pub(crate) own_loss: Arc<crate::host_state::OwnLoss>,
     pub(crate) pool_probes: Arc<crate::pool_probe::PoolProbes>,
+    pub(crate) mirror: Arc<crate::mirror::MirrorQueue>,
     /// Takes the samples that reveal busy sessions. `None` on a standalone node.
     pub(crate) rate_samples: Option<Arc<RateSamples>>,
     /// Reports progress to the thread watchdog on each wakeup.

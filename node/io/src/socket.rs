@@ -264,7 +264,7 @@ pub(super) fn set_filter(socket: &Socket, mut filter: Vec<libc::sock_filter>) ->
 
 /// With a `size`, the kernel fragments a datagram that exceeds its route's MTU or, in IPv6, that size.
 /// Without one, it refuses a datagram that exceeds the interface's MTU. In both cases it sets no DF bit.
-fn set_fragmenting(socket: &Socket, ipv6: bool, size: Option<u16>) -> io::Result<()> {
+pub(crate) fn set_fragmenting(socket: &Socket, ipv6: bool, size: Option<u16>) -> io::Result<()> {
     const IPV6_MTU_MIN: u16 = 1280;
     // Both families use the same values.
     let mode = size.map_or(libc::IP_PMTUDISC_INTERFACE, |_| libc::IP_PMTUDISC_DONT);

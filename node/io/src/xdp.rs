@@ -309,6 +309,21 @@ impl FastPath {
         spawn("fast-path-rings", open).unwrap_or_else(warn);
     }
 
+    /// Once the XDP program is loaded, moves its copies for intercepts to the queue. Does not block.
+    pub(super) fn read_copies(&self, queue: Weak<crate::mirror::MirrorQueue>) {
+        let shared = self.shared.clone();
+        let read = move || {
+            shared.monitor.wait();
+            let copies = shared.state().and_then(|mut state| state.kernel.copies.take());
+            drop(shared);
+            if let Some(copies) = copies {
+                copies.keep_reading(&queue);
+            }
+        };
+        spawn("fast-path-copies", read)
+            .unwrap_or_else(|why| tracing::warn!("fast path: cannot start a thread: {why}"));
+    }
+
     /// Applies a table update to the BPF maps. Must be called before the packet threads get the update.
     pub(super) fn update(&self, update: TableUpdate) {
         if let Some(update) = self.shared.backlog.enqueue(update) {

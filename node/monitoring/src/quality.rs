@@ -25,6 +25,7 @@ mod query;
 mod recorder;
 mod replication;
 pub mod report;
+pub mod samples;
 mod series;
 mod store;
 pub mod verdict;

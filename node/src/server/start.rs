@@ -296,6 +296,7 @@ impl RunningNode {
             is_supervised: is_loopback_only(&config) || is_supervised(),
             reloads: Default::default(),
             was_announced: Default::default(),
+            intercepts: Default::default(),
             onsets: Default::default(),
             problems: Default::default(),
             fault_injection: std::env::var_os("HOLDFAST_FAULT_INJECTION").is_some(),

@@ -8,6 +8,7 @@ mod ethernet;
 pub mod filter_sets;
 pub mod implied_table;
 pub mod inter_node;
+mod intercepts;
 pub mod ipsec_transport_node;
 pub(super) mod isolation_limit;
 pub mod packet_path;
@@ -93,6 +94,7 @@ pub struct ForwardingUpdater {
     now: Duration,
     pauses: table_pauses::TablePauses,
     blackholes: blackholes::AppliedBlackholes,
+    intercepts: holdfast_cluster::table::Intercepts,
     /// Tunnels that have just been established.
     established: Vec<TunnelId>,
     /// The tunnel groups for whose sessions this node assigns data sequence numbers.
@@ -132,6 +134,7 @@ impl ForwardingUpdater {
             now: Duration::ZERO,
             pauses: Default::default(),
             blackholes: Default::default(),
+            intercepts: Default::default(),
             established: Vec::new(),
             sequenced_groups: [false; 256],
             sequenced: BTreeMap::new(),

@@ -4,6 +4,7 @@ pub mod aggregate_membership;
 pub(super) mod coa_index;
 pub mod customer_lines;
 pub mod directory;
+pub mod intercepts;
 pub mod nas_attributes;
 pub(crate) mod pending_stops;
 pub mod pseudowires;

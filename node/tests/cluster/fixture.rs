@@ -11,11 +11,16 @@ use holdfast_api::InjectedFault;
 use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_host::process::Process;
 use holdfast_host::wait;
+use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_handle::NodeHandle;
+use holdfast_lab::topology::Veth;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
 pub(crate) const POOL: &str = "100.64.0.0/24";
+
+/// A host beyond the nodes of [`TestCluster::with_forwarding`].
+pub(crate) const CORE_HOST: &str = "198.51.100.2";
 
 /// The tunnel secret.
 pub(crate) const SECRET: &str = "hunter2";
@@ -33,6 +38,8 @@ pub(crate) struct TestCluster {
     pub dir: tempfile::TempDir,
     /// The first three octets of the addresses in 127.0.0.0/8, and the last octet of node 0.
     addresses: ([u8; 3], u8),
+    /// If there are any, each node runs in one of these, and forwards packets.
+    hosts: Vec<Namespace>,
 }
 
 impl TestCluster {
@@ -41,10 +48,34 @@ impl TestCluster {
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let number = NEXT_CLUSTER.fetch_add(1, Ordering::Relaxed);
         let network = [0, 0x40, 0x20, 0x60, 0x10, 0x50][usize::from(number / CLUSTERS_PER_NETWORK)];
-        let cluster = Self {
-            dir: tempfile::tempdir().expect("a temporary directory"),
-            addresses: ([127, (high | 0x80) ^ network, low], ADDRESSES * (number % CLUSTERS_PER_NETWORK)),
-        };
+        Self::at(
+            ([127, (high | 0x80) ^ network, low], ADDRESSES * (number % CLUSTERS_PER_NETWORK)),
+            Vec::new(),
+        )
+    }
+
+    /// Runs `test` in a namespace that has address 0 and [`CORE_HOST`], and routes the pool to node 3. The nodes have
+    /// namespaces and TUN interfaces. Needs root.
+    pub(crate) fn with_forwarding(test: impl FnOnce(&Self) + Send) {
+        let hub = Namespace::create_router("hub").unwrap();
+        let hosts = [1, 2, 3].map(|node| Namespace::create_router(&format!("lns{node}")).unwrap());
+        hub.ip("link add lan type bridge").and_then(|_| hub.bring_up("lan", "10.73.0.10/24")).unwrap();
+        for (node, host) in (1..).zip(&hosts) {
+            let port = format!("n{node}");
+            Veth::create([(&hub, &port), (host, "eth0")], "")
+                .unwrap()
+                .up_on_bridge("lan", format!("10.73.0.1{node}/24"))
+                .unwrap();
+            host.ip("route add default via 10.73.0.10").unwrap();
+        }
+        hub.ip(&format!("addr add {CORE_HOST} dev lo"))
+            .and_then(|_| hub.ip(&format!("route add {POOL} via 10.73.0.13")))
+            .unwrap();
+        hub.enter(|| test(&Self::at(([10, 73, 0], 10), hosts.into()))).unwrap();
+    }
+
+    fn at(addresses: ([u8; 3], u8), hosts: Vec<Namespace>) -> Self {
+        let cluster = Self { dir: tempfile::tempdir().expect("a temporary directory"), addresses, hosts };
         let dir = cluster.path("pki").display().to_string();
         let members: Vec<String> =
             (1..=4).map(|node| format!("--member={node}={}:1710", cluster.address(node))).collect();
@@ -84,9 +115,10 @@ impl TestCluster {
                 format!("[[member]]\nid = {member}\naddress = \"{}:1710\"\n", self.address(*member))
             })
             .collect();
+        let tun = if self.hosts.is_empty() { "never" } else { "always" };
         let text = format!(
             "[node]\nid = {node}\ndata_dir = \"{dir}/{node}\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
-             [tun]\nenabled = \"never\"\n[api]\nsocket = \"{dir}/{node}.sock\"\n{cluster}\n{more}\n{members}\
+             [tun]\nenabled = \"{tun}\"\n[api]\nsocket = \"{dir}/{node}.sock\"\n{cluster}\n{more}\n{members}\
              [[pool]]\nname = \"p\"\nprefixes = [\"{pool}\"]\n\
              [[lac]]\nname = \"any\"\nhost_name = \"*\"\nsecret = \"{SECRET}\"\n\
              [ppp]\nauth = [\"pap\"]\n{}",
@@ -170,7 +202,12 @@ impl TestCluster {
         let log = File::create(self.path(&format!("{node}.log"))).expect("a log");
         let mut command = self.command(&["run", "--config", &format!("{node}.toml")]);
         command.env("HOLDFAST_FAULT_INJECTION", "1");
-        Process::start(command.stdout(Stdio::null()).stderr(log))
+        let mut start =
+            || Process::start(command.stdout(Stdio::null()).stderr(log.try_clone().expect("a log")));
+        match self.hosts.get(usize::from(node) - 1) {
+            Some(host) => host.enter(start).expect("the namespace exists"),
+            None => start(),
+        }
     }
 
     /// Injects a fault that makes a node treat a used address as free.

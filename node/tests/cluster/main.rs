@@ -12,6 +12,7 @@ mod audit;
 mod changes;
 mod coa;
 mod fixture;
+mod intercepts;
 mod ipv6;
 mod line_quality;
 mod line_rate;

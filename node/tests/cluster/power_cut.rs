@@ -54,18 +54,30 @@ fn unsynced<'a>(trace: &'a str, data_dir: &Path) -> Vec<&'a Path> {
 #[ignore = "needs root: run by the test command"]
 fn every_write_and_rename_in_the_data_directory_is_synced() {
     let cluster = TestCluster::new();
-    cluster.configure(1, &[1], POOL, "");
+    cluster.configure(1, &[1], POOL, "[[mediation]]\nname = 'md'\naddress = '127.0.0.1:9'\nheader = 'cisco'");
     let daemon = start_traced(&cluster);
     cluster.until_all_groups_owned(1, &[1]);
     let mut line = PingingLac::dial(&cluster, 1, false);
     line.ping_evenly(&cluster, &[1]);
     assert!(cluster.cluster(1, &["revoke", "pki/node-2.pem"]).status.success());
+    for words in ["intercept add 1 --device md --user nobody", "intercept end 1"] {
+        cluster.node(1).ask(&Vec::from_iter(words.split(' '))).expect("the order is valid");
+    }
     cluster.until("the timeline is written", || cluster.path("1/timeline/process").exists());
     assert_eq!(daemon.stop(Signal::SIGTERM), Some(0));
 
     let files = fs::read_dir(cluster.path("traces")).expect("a list").flatten();
     let traces = Vec::from_iter(files.map(|file| fs::read_to_string(file.path()).expect("a trace")));
-    for name in ["segment-", "cluster", "counters", "revoked", "compaction-due", "timeline/", "quality/"] {
+    for name in [
+        "segment-",
+        "cluster",
+        "counters",
+        "revoked",
+        "compaction-due",
+        "timeline/",
+        "quality/",
+        "intercepts",
+    ] {
         let path = cluster.path("1").join(name).display().to_string();
         assert!(traces.iter().any(|trace| trace.contains(&path)), "{name} was not written");
     }

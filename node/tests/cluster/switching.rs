@@ -25,7 +25,7 @@ const NEXT_POOL: &str = "100.66.0.0/24";
 const NEXT_LNS_SECRET: &str = "between two LNSs";
 
 /// Starts the next LNS, which is not a member of the cluster.
-fn start_next_lns(cluster: &TestCluster, pool: &str) -> Process {
+pub(crate) fn start_next_lns(cluster: &TestCluster, pool: &str) -> Process {
     let (dir, address) = (cluster.dir.path().display(), cluster.address(4));
     let file = cluster.path("4.toml");
     let config = format!(
@@ -45,7 +45,7 @@ fn start_next_lns(cluster: &TestCluster, pool: &str) -> Process {
 }
 
 /// Returns a `[[forward]]` section. Nothing listens at its first endpoint.
-fn forward_section(cluster: &TestCluster, selector: &str) -> String {
+pub(crate) fn forward_section(cluster: &TestCluster, selector: &str) -> String {
     format!(
         "[[forward]]\nname = \"shops\"\n{selector}\nendpoints = [\"{}\", \"{}\"]\nsecret = \"{NEXT_LNS_SECRET}\"\nhost_name = \"wholesale\"\n",
         cluster.address(0),

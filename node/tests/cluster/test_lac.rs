@@ -12,7 +12,8 @@ use crate::fixture::SECRET;
 /// Creates a LAC with the tunnel ID `tunnel`, 1 or 2. Its subscribers' user names are `tunnel << 8 | call`.
 /// It retransmits to an absent node for longer than any test runs.
 pub(crate) fn connect_lac(target: &str, tunnel: u16) -> ConnectedLac {
-    let socket = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
+    let own = if target.starts_with("127.") { "127.0.0.1:0" } else { "0.0.0.0:0" };
+    let socket = UdpSocket::bind(own).expect("a local address");
     let target = format!("{target}:1701").parse().expect("an address");
     let settings = Settings {
         host_name: format!("lac-{tunnel}").into_bytes(),

@@ -38,7 +38,7 @@ use crate::fixture::{POOL, TestCluster};
 use crate::test_lac::connect_lac;
 
 /// The roles. Each has a test account of the same name.
-const ROLES: [&str; 3] = ["read", "support", "operate"];
+const ROLES: [&str; 4] = ["read", "support", "operate", "intercept"];
 const PASSWORD: &str = "correct horse";
 
 fn token(account: &str) -> String {

@@ -108,6 +108,7 @@ impl Lns {
             name_servers: Arc::default(),
             mtu: 1400,
             mss_clamp: true,
+            is_mirrored: false,
             is_probed: true,
             shared_address: None,
             bond: None,

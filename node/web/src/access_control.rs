@@ -102,7 +102,9 @@ impl WebState {
             return Ok(next.run(Request::from_parts(parts, body.into())).await);
         };
         let caller = caller.inspect_err(|failure| self.note_failed_authentication(&parts, failure))?;
-        let mut entry = audit::AuditRecord::of(&caller.account.name, &parts, &body);
+        // Not even a refused intercept order may put its target into the log.
+        let logged_body = if role == Role::Intercept { &[][..] } else { &body };
+        let mut entry = audit::AuditRecord::of(&caller.account.name, &parts, logged_body);
         entry.page_lines =
             (is_query && access.client == ClientKind::Browser).then(|| self.page_lines.clone());
         let verdict = self
@@ -154,10 +156,10 @@ impl WebState {
         }
     }
 
-    /// Returns an error that names `action` if the caller's role is below `role`.
+    /// Returns an error that names `action` unless the caller's role includes `role`.
     pub(crate) fn require(&self, caller: &AuthenticatedAccount, role: Role, action: &str) -> Result<()> {
         let AccountConfig { name, role: own, .. } = &caller.account;
-        if *own >= role {
+        if own.includes(role) {
             return Ok(());
         }
         self.metrics().count(Counter::WebForbidden);

@@ -6,6 +6,7 @@
 mod blackholes;
 mod cluster;
 mod graphs;
+mod intercepts;
 mod lists;
 mod streams;
 mod subscribers;
@@ -44,12 +45,13 @@ type ApiRouter = OpenApiRouter<Arc<WebState>>;
     info(
         title = "Holdfast",
         description = "The management API of the Holdfast L2TP Network Server. Any node answers for the whole cluster. \
-                       Each operation names the least role that it requires: read, support or operate."
+                       Each operation names the least role that it requires: read, support or operate, or the separate role intercept."
     ),
     tags(
         (name = "cluster", description = "The state of the nodes, and commands for them."),
         (name = "network", description = "LACs, tunnels, sites and pseudowires."),
         (name = "subscribers", description = "Sessions, calls and graphs. Every request is written to the audit log."),
+        (name = "intercepts", description = "Lawful intercept orders, which have their own audit log."),
     ),
     components(schemas(ApiError, holdfast_api::frontend::top_sessions::Order, graphs::Format))
 )]
@@ -61,6 +63,7 @@ pub(crate) fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         lists::routes(),
         subscribers::routes(),
         blackholes::routes(),
+        intercepts::routes(),
         graphs::routes(),
         streams::routes(),
         timeline::routes(),
@@ -132,7 +135,8 @@ fn complete_description(description: &mut Value) -> HashMap<(Method, String), (A
                         .expect("each operation names its role"),
                 ),
             };
-            let is_logged = method != Method::GET || operation["tags"][0] == SUBSCRIBERS;
+            let is_logged = (method != Method::GET || operation["tags"][0] == SUBSCRIBERS)
+                && role != Some(Role::Intercept);
             operation["responses"]["default"] = error.clone();
             let client = if role.is_some() { ClientKind::Program } else { ClientKind::Customer };
             let mut parameters = operation["parameters"].as_array().into_iter().flatten();

@@ -8,7 +8,7 @@ mod packet_stream;
 mod session_changes;
 mod standalone;
 
-pub(super) use self::fixture::{wait_for, wait_within};
+pub(super) use self::fixture::{build_topology, wait_for, wait_within};
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::node_program;

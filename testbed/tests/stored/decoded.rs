@@ -39,6 +39,7 @@ pub(crate) fn rows(table: &Table) -> String {
     for (address, length) in table.shared_networks().iter() {
         text += &format!("shared network {address}/{length}\n");
     }
+    show!(text, "blackholes": Vec::from_iter(table.blackholes().iter()), "intercepts": Vec::from_iter(table.intercepts().values()));
     for (id, found) in table.tunnels() {
         text += &format!("\ntunnel {id} {}\n", found.row().profile);
         tunnel(&mut text, found.row());
@@ -52,7 +53,7 @@ pub(crate) fn rows(table: &Table) -> String {
             let grant = &row.grant;
             show!(text, "quota": grant.quota, "expiry": grant.expires_unix_s, "vrf": grant.vrf);
             show!(text, "multi-line": grant.multi_line, "silence": row.marks.silent_since_unix_s);
-            show!(text, "NAS": row.nas, "sources": grant.sources);
+            show!(text, "NAS": row.nas, "sources": grant.sources, "intercept": grant.intercept);
             row.ppp.iter().for_each(|link| ppp(&mut text, link, row));
         }
     }

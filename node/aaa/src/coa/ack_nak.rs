@@ -20,6 +20,7 @@ pub enum ErrorCause {
     InvalidRequest = 404,
     UnsupportedService = 405,
     InvalidAttributeValue = 407,
+    AdministrativelyProhibited = 501,
     SessionContextNotFound = 503,
     ResourcesUnavailable = 506,
     MultipleSessionSelectionUnsupported = 508,

@@ -14,6 +14,7 @@ use super::ack_nak::{ErrorCause, NakReason};
 use super::acl_merge::ReplacedFilterScopes;
 use super::immutable_attributes::{is_constant, is_repeatable};
 use super::session_match::is_identification_attribute;
+use crate::intercept::is_part_of_order;
 use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::classification::{ClassifiedAttribute, items};
 use crate::radius::quota::QuotaCollector;
@@ -125,18 +126,6 @@ fn collect_results<'a>(
     context: AttributeContext<'_>,
     mut take: impl FnMut(usize, &ClassifiedAttribute<'a>) -> Outcome,
 ) -> Vec<AttributeResult<'a>> {
-    let changes_nothing = |item: &ClassifiedAttribute<'_>| {
-        let is_of_the_packet = matches!(
-            item.action,
-            Action::Session(
-                SessionAttribute::Envelope | SessionAttribute::State | SessionAttribute::ReplyMessage
-            )
-        );
-        let is_standard = item.whole.vendor.is_none();
-        is_of_the_packet
-            || is_constant(item)
-            || (is_standard && (is_identification_attribute(item.whole.kind) || item.whole.value.is_empty()))
-    };
     let finding = |(index, item): (usize, ClassifiedAttribute<'a>)| AttributeResult {
         outcome: match context.settings.ignores(&item.name) {
             true => Outcome::IgnoredOnPurpose,
@@ -149,6 +138,28 @@ fn collect_results<'a>(
     };
     let items = items(packet).into_iter().filter(|item| !changes_nothing(item));
     items.enumerate().map(finding).collect()
+}
+
+/// Whether the request has an intercept order, and no other change.
+pub fn is_only_intercept(packet: &Packet<'_>) -> bool {
+    let items = items(packet);
+    items.iter().any(is_part_of_order)
+        && items.iter().all(|item| changes_nothing(item) || item.action == Action::Vrf)
+}
+
+/// An intercept order counts as no change, because [`crate::intercept`] reads it.
+fn changes_nothing(item: &ClassifiedAttribute<'_>) -> bool {
+    let is_of_the_packet = matches!(
+        item.action,
+        Action::Session(
+            SessionAttribute::Envelope | SessionAttribute::State | SessionAttribute::ReplyMessage
+        )
+    );
+    let is_standard = item.whole.vendor.is_none();
+    is_of_the_packet
+        || is_constant(item)
+        || is_part_of_order(item)
+        || (is_standard && (is_identification_attribute(item.whole.kind) || item.whole.value.is_empty()))
 }
 
 /// Returns the NAK reason for the first rejected attribute. Unknown policy and filter names are checked later

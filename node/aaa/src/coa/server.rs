@@ -103,6 +103,17 @@ impl Request {
         Packet::parse(&self.bytes).expect("it was verified")
     }
 
+    /// Returns the packet's bytes with its salted attributes in clear text. Their key contains zeros in place of the
+    /// Request Authenticator, which is computed afterwards.
+    pub fn revealed(&self) -> Vec<u8> {
+        crate::radius::authenticator::reveal_salted(&self.packet(), self.secret.expose(), &[0; 16])
+    }
+
+    /// The Event-Timestamp in seconds since 1970.
+    pub fn timestamp(&self) -> Option<u64> {
+        self.timestamp
+    }
+
     /// Returns whether this is a Disconnect-Request.
     pub fn is_disconnect(&self) -> bool {
         self.packet().code() == Code::DISCONNECT_REQUEST
@@ -148,6 +159,7 @@ mod tests {
 
     fn policy() -> Policy {
         let client = |net: &str, secret: &str| Client {
+            intercept: false,
             previous_secret: None,
             label: net.to_owned(),
             net: net.parse().expect("a network"),

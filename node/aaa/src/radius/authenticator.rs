@@ -203,7 +203,12 @@ pub(crate) fn reveal_salted(reply: &Packet<'_>, secret: &[u8], request_authentic
                 && matches!(a.kind, microsoft::MPPE_SEND_KEY | microsoft::MPPE_RECV_KEY)
         };
         let password = outer.value.get(1..).filter(|_| outer.kind == attribute::TUNNEL_PASSWORD);
-        for hidden in outer.of_vendor().filter(is_key).map(|a| a.value).chain(password) {
+        for hidden in outer
+            .of_vendor()
+            .filter(|a| is_key(a) || crate::intercept::is_salted(a))
+            .map(|a| a.value)
+            .chain(password)
+        {
             let at = hidden.as_ptr().addr() - reply.octets().as_ptr().addr();
             let field = &mut octets[at..at + hidden.len()];
             field.fill(0);

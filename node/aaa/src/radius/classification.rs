@@ -7,7 +7,7 @@
 use std::str::FromStr;
 
 use holdfast_config::radius_attributes::dictionary::attribute;
-use holdfast_config::radius_attributes::dictionary::vendor::{CISCO, ERX, HUAWEI, NOKIA, cisco};
+use holdfast_config::radius_attributes::dictionary::vendor::{CISCO, cisco};
 use holdfast_config::radius_attributes::table::{self, INTERFACE_CONFIG};
 use holdfast_config::radius_attributes::{Action, AttributeName, TunnelAttribute, UnsupportedRestriction};
 
@@ -91,18 +91,6 @@ impl<'a> ClassifiedAttribute<'a> {
         Self { name, action, effect, whole, value: Attribute { value, ..whole }, sequence: None }
     }
 
-    /// Whether this is a part of a lawful intercept order, whose target nothing may reveal.
-    pub(crate) fn is_intercept_order(&self) -> bool {
-        let key = self.name.key().rsplit(':').next().unwrap_or_default();
-        key.starts_with("li-")
-            || key.starts_with("md-")
-            || key == "intercept-id"
-            || matches!(
-                (self.whole.vendor, self.whole.kind),
-                (Some(ERX), 58..=61) | (Some(HUAWEI), 101..=104) | (Some(NOKIA), 122..=125 | 138 | 139)
-            )
-    }
-
     /// Reads a value that an attribute has in binary form, and a Cisco pair as its first word.
     pub(crate) fn binary_or_text<T: FromStr>(
         &self,
@@ -176,7 +164,7 @@ fn cisco_pair<'a>(whole: Attribute<'a>, items: &mut Vec<ClassifiedAttribute<'a>>
 }
 
 /// Splits a Cisco-AVPair into key and value at the first `=` or `*`.
-pub(super) fn split_pair(pair: &[u8]) -> (&[u8], &[u8]) {
+pub(crate) fn split_pair(pair: &[u8]) -> (&[u8], &[u8]) {
     let at = pair.iter().position(|byte| b"=*".contains(byte));
     at.map_or((pair, &[]), |at| (&pair[..at], &pair[at + 1..]))
 }

@@ -35,7 +35,7 @@ pub const WITHHELD: &str = "the value is withheld";
 impl<'a> DryRun<'a> {
     /// Reads a verified reply. `lac` is the name of the `[[lac]]`.
     pub fn of(packet: &Packet<'a>, request: &AccessRequestInfo<'_>, config: &Config, lac: &str) -> Self {
-        let reply::ParsedReply { decision, mut findings } = reply::read(packet, request);
+        let reply::ParsedReply { decision, mut findings, .. } = reply::read(packet, request);
         let result = match decision {
             LoginDecision::Accept(mut profile) => {
                 authorize(&mut profile, request, config, lac).map(|()| profile)

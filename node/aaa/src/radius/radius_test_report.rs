@@ -163,7 +163,7 @@ fn reject_attribute_reports(packet: &Packet<'_>) -> Vec<AttributeReport> {
         };
         attribute_report(&AttributeResult { item, outcome }, None)
     };
-    items(packet).into_iter().filter(|item| !item.is_intercept_order()).map(finding).collect()
+    items(packet).into_iter().filter(|item| !crate::intercept::is_part_of_order(item)).map(finding).collect()
 }
 
 fn granted(profile: SubscriberProfile, request: &AccessRequestInfo<'_>) -> GrantedSettings {

@@ -80,6 +80,8 @@ pub struct ParsedReply<'a> {
     pub decision: LoginDecision,
     /// The outcome of each attribute of an Access-Accept.
     pub findings: Vec<AttributeResult<'a>>,
+    /// Whether [`crate::intercept::read`] finds anything. Such attributes are not among the findings.
+    pub has_intercept_order: bool,
 }
 
 /// What happens to a login.
@@ -115,7 +117,11 @@ pub fn read<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> ParsedR
         }
         _ => None,
     };
-    ParsedReply { decision: LoginDecision::Refuse(refusal(packet, why)), findings: Vec::new() }
+    ParsedReply {
+        decision: LoginDecision::Refuse(refusal(packet, why)),
+        findings: Vec::new(),
+        has_intercept_order: false,
+    }
 }
 
 fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> ParsedReply<'a> {
@@ -127,8 +133,10 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
         },
         item,
     };
-    let mut findings: Vec<AttributeResult<'a>> =
-        items(packet).into_iter().filter(|item| !item.is_intercept_order()).map(finding).collect();
+    let mut items = items(packet);
+    let has_intercept_order =
+        items.extract_if(.., |item| crate::intercept::is_part_of_order(item)).count() > 0;
+    let mut findings = Vec::from_iter(items.into_iter().map(finding));
     let mut profile = SubscriberProfile {
         user: request.user.to_owned(),
         next: switching::read(&mut findings, request),
@@ -193,7 +201,7 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
     unsupported::join_volumes(&mut findings);
     profile.message.truncate(LONGEST_MESSAGE);
     let decision = decide(packet, request, profile, &findings);
-    ParsedReply { decision, findings }
+    ParsedReply { decision, findings, has_intercept_order }
 }
 
 fn decide(

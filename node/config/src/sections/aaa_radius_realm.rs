@@ -128,6 +128,8 @@ section! {
         /// The password of `test_user`, at most 128 bytes.
         test_password: Option<Secret> = secret("test_password_file", "radius", "test account's password")
             .example("a long random password").optional("none"),
+        /// Whether the server's Access-Accepts may order a [lawful intercept](personal-data.md#lawful-intercept).
+        intercept: bool = value().default(false).since(18),
         /// UDP, or TLS with its files.
         transport: Transport = combined(TransportKeys::keys(), transport),
     }

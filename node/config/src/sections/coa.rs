@@ -72,6 +72,8 @@ section! {
         /// [change the secret](changes.md#coa-secrets).
         previous_secret: Option<Secret> = secret("previous_secret_file", "coa", "previous shared secret")
             .example("old").optional("none"),
+        /// Whether the client may order a [lawful intercept](personal-data.md#lawful-intercept).
+        intercept: bool = value().default(false).since(18),
     }
 }
 

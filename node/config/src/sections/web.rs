@@ -76,17 +76,26 @@ section! {
 }
 
 choices! {
-    /// What an account may do. Each role includes those before it.
-    #[derive(PartialOrd, Ord)]
+    /// What an account may do.
     pub enum Role {
         Read = "read",
         Support = "support",
         Operate = "operate",
+        Intercept = "intercept",
     }
 }
 
 impl Role {
-    pub const ALL: [Self; 3] = [Self::Read, Self::Support, Self::Operate];
+    pub const ALL: [Self; 4] = [Self::Read, Self::Support, Self::Operate, Self::Intercept];
+
+    /// Whether this role may do all that `other` may. Intercepts are separate in both directions.
+    pub fn includes(self, other: Self) -> bool {
+        self == other
+            || matches!(
+                (self, other),
+                (Self::Support | Self::Operate, Self::Read) | (Self::Operate, Self::Support)
+            )
+    }
 
     /// The role with this name.
     pub fn named(name: &str) -> Option<Self> {

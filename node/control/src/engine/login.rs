@@ -5,6 +5,7 @@ pub(crate) mod authorization;
 pub(super) mod duplicate_logins;
 pub(super) mod failed_logins;
 pub mod ignored_attribute_log;
+mod intercept;
 pub(crate) mod ipv6_prefixes;
 pub(super) mod mppe;
 mod own_endpoints;

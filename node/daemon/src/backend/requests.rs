@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use holdfast_api::server::ITEMS_PER_PAGE;
 use holdfast_api::{
-    Answer, ApiBackend, ApiError, ErrorCode, OperatorAction, Reply, Request, TunnelOrSessionId,
+    Answer, ApiBackend, ApiError, ErrorCode, InterceptOperation, OperatorAction, Reply, Request,
+    TunnelOrSessionId,
 };
 use holdfast_telemetry::names;
 
@@ -33,6 +34,18 @@ impl ApiBackend for NodeBackend {
             Request::Blackhole { address, seconds } => {
                 Answer::list(vec![self.blackhole(address, seconds).await?], |it| Reply::Blackhole(*it))
             }
+            Request::Intercept { operation, operator } => match operation {
+                InterceptOperation::List => Answer::list(self.intercepts(None).await?, Reply::Intercept),
+                InterceptOperation::Give(order) => {
+                    Answer::list(self.give_intercept(order, &operator).await?, Reply::Intercept)
+                }
+                InterceptOperation::End(id) => {
+                    Answer::list(self.end_intercept(id, &operator).await?, Reply::Intercept)
+                }
+                InterceptOperation::Log(id) => {
+                    Answer::list(self.intercept_log(id).await?, Reply::InterceptLog)
+                }
+            },
             Request::Trace { who, seconds, packets } => {
                 let request = crate::TraceRequest {
                     who: &who,

@@ -35,13 +35,14 @@ use super::member_rpc::{MemberRequest, MemberRpc};
 use crate::NodeBackend;
 
 /// The features that wait for the finalization of this release's table version.
-const WAITING_FEATURES: [&str; 6] = [
+const WAITING_FEATURES: [&str; 7] = [
     "dhcpv6-addresses",
     "several-ipv6-prefixes",
     "ds-lite-tunnel-name",
     "maintenance",
     "event-replay",
     "blackholes",
+    "intercepts",
 ];
 
 /// The labels of the metric `finalization_waiting` for features that wait no longer.

@@ -68,6 +68,8 @@ pub enum MemberRequest {
     Verify,
     VerifyWith(Vec<std::net::IpAddr>),
     ProbeReplies,
+    Intercepts,
+    InterceptLog(Option<u32>),
     Shutdown { operator: String, disconnect: bool, in_turn: bool },
 }
 
@@ -215,6 +217,8 @@ impl MemberRpc {
             | MemberRequest::Finalization
             | MemberRequest::AwaitsAnnouncement
             | MemberRequest::ProbeReplies
+            | MemberRequest::Intercepts
+            | MemberRequest::InterceptLog(_)
             | MemberRequest::Clock => QUERY_TIMEOUT,
             MemberRequest::ValidateFile | MemberRequest::ApplyFile(_) => RELOAD_STEP_TIMEOUT,
             MemberRequest::Reload { .. }
@@ -295,6 +299,8 @@ async fn handle_request(
         MemberRequest::Verify => Ok(json!(crate::verify::member(&backend, &[]).await?)),
         MemberRequest::VerifyWith(hosts) => Ok(json!(crate::verify::member(&backend, &hosts).await?)),
         MemberRequest::ProbeReplies => Ok(json!(backend.shared.dataplane.pool_probes().answered())),
+        MemberRequest::Intercepts => Ok(json!(backend.own_intercepts())),
+        MemberRequest::InterceptLog(id) => Ok(json!(backend.own_intercept_log(id).await?)),
         MemberRequest::Shutdown { disconnect, in_turn, .. } => {
             if in_turn && backend.shared.members.is_some() {
                 let node = backend.shared.config.load().node.id;

@@ -26,6 +26,9 @@ impl NodeBackend {
         let shared = self.shared.clone();
         blocking(move || {
             let active = shared.directory.blackholes.load_full();
+            if active.is_empty() {
+                return Vec::new();
+            }
             let holders = holders(&shared, |row| of_row(&active, row).next().is_some());
             let rows = holders.iter().flat_map(|row| of_row(&active, row).map(|(net, _)| (net, &**row)));
             let rows = BTreeMap::from_iter(rows);
@@ -51,8 +54,7 @@ impl NodeBackend {
                 "blackholes wait for the finalization of the upgrade; see \"holdfast cluster finalize\"";
             return Err(ApiError::new(ErrorCode::NotAllowed, text));
         }
-        let blackhole = blocking(move || find(&shared, address.to_canonical(), duration)).await?;
-        let net: IpNet = blackhole.network.parse().expect("it was just formatted");
+        let (net, blackhole) = blocking(move || find(&shared, address.to_canonical(), duration)).await?;
         let now_ms = self.shared.table.published().elapsed_ms();
         let until_ms = if duration.is_zero() { 0 } else { now_ms + duration.as_millis() as u64 };
         propose(&self.shared, Blackhole::new((net.addr(), net.prefix_len()), until_ms)).await?;
@@ -80,7 +82,11 @@ fn holders(shared: &NodeHandles, matches: impl Fn(&SessionRow) -> bool) -> Vec<A
         .collect()
 }
 
-fn find(shared: &NodeHandles, address: IpAddr, duration: Duration) -> Result<BlackholeInfo, ApiError> {
+fn find(
+    shared: &NodeHandles,
+    address: IpAddr,
+    duration: Duration,
+) -> Result<(IpNet, BlackholeInfo), ApiError> {
     let own =
         |row: &SessionRow| networks(row).filter(|net| net.contains(&address)).max_by_key(IpNet::prefix_len);
     let holders = holders(shared, |row| own(row).is_some());
@@ -115,7 +121,7 @@ fn find(shared: &NodeHandles, address: IpAddr, duration: Duration) -> Result<Bla
         };
         ApiError::new(ErrorCode::NotFound, text)
     })?;
-    Ok(info(net, duration, holder))
+    Ok((net, info(net, duration, holder)))
 }
 
 fn info(net: IpNet, left: Duration, holder: Option<&SessionRow>) -> BlackholeInfo {

@@ -4,6 +4,7 @@
 //! request. The receiving node replies once its own copy of the table shows the change. If the owner dies meanwhile,
 //! the request goes to the next owner. A request whose outcome stays unknown gets no reply.
 
+mod intercepts;
 mod line_settings;
 mod resend_to_owner;
 mod route_tags;
@@ -24,7 +25,7 @@ use holdfast_aaa::coa::{
     session_match,
 };
 use holdfast_aaa::radius::attribute_results::AttributeResult;
-use holdfast_aaa::radius::classification::ClassifiedAttribute;
+use holdfast_aaa::radius::classification::{ClassifiedAttribute, items};
 use holdfast_aaa::radius::rates_and_filters::AttributeContext;
 use holdfast_aaa::radius::request::NasIdentity;
 use holdfast_cluster::records::{SessionRow, Why};
@@ -47,6 +48,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use vrfs::RequestedVrfs;
 
+use intercepts::InterceptRequest;
 use resend_to_owner::send_to_owners_and_wait;
 use session_count_and_kind::{SESSIONS_MAX, plan};
 
@@ -252,7 +254,12 @@ impl CoaListener {
             }
             Err(RequestError::Unknown(why)) => (None, why.to_owned()),
         };
+        if reply.is_none() {
+            self.server.borrow_mut().leave_unanswered(request);
+        }
         match reply {
+            // It has its own audit log.
+            _ if is_only_intercept(request) => {}
             Some(Ok(())) => metrics.count(Counter::CoaDone),
             Some(Err(_)) => {
                 metrics.count(Counter::CoaRefused);
@@ -261,7 +268,6 @@ impl CoaListener {
             None => {
                 metrics.count(Counter::CoaUnanswered);
                 throttled!(warn, %from, %user, "{what} not answered, because its outcome is unknown: {why}; send it again");
-                self.server.borrow_mut().leave_unanswered(request);
             }
         }
         self.server.borrow_mut().answer(request, reply?)
@@ -316,10 +322,44 @@ fn report_attribute_findings(shared: &NodeHandles, request: &Request, findings: 
 async fn execute_request(
     shared: &Arc<NodeHandles>,
     request: &mut Request,
-    (client, addressed): (IpAddr, IpAddr),
+    parties: (IpAddr, IpAddr),
 ) -> Result<(), RequestError> {
     let until = Instant::now() + REQUEST_TIMEOUT;
+    if let Some(order) = InterceptRequest::of(shared, request, parties.0) {
+        let policies = shared.engine.subscribers.policies.load_full();
+        let vrfs = RequestedVrfs::of(&items(&request.packet()), &SessionSettingsChange::default(), &policies);
+        let found = match_sessions(shared, request, parties, &vrfs, until).await;
+        let outcome = async { order.carry_out(shared, &found?).await }.await;
+        order.note(shared, &outcome);
+        // The other changes of a request apply in any case, so that an order never affects the service.
+        if is_only_intercept(request) {
+            return outcome;
+        }
+    }
     let (change, line, vrfs) = parse_requested_change(shared, request)?;
+    let found = match_sessions(shared, request, parties, &vrfs, until).await?;
+    if let [(ids, _)] = found[..] {
+        line_settings::check(shared, ids, &line, &change.2)?;
+        if !request.is_disconnect() {
+            route_tags::check(shared, ids, &change.2)?;
+        }
+    }
+    let (found, change) = plan(shared, request, found, change)?;
+    send_to_owners_and_wait(shared, request, &found, &change, until).await
+}
+
+fn is_only_intercept(request: &Request) -> bool {
+    !request.is_disconnect() && change::is_only_intercept(&request.packet())
+}
+
+/// Finds the sessions that a request identifies.
+async fn match_sessions(
+    shared: &Arc<NodeHandles>,
+    request: &Request,
+    (client, addressed): (IpAddr, IpAddr),
+    vrfs: &RequestedVrfs,
+    until: Instant,
+) -> Result<Vec<MatchedSession>, RequestError> {
     let parse = |nas: &NasIdentity| session_match::parse_selector(&request.packet(), nas, addressed);
     // A client takes the NAS attributes from accounting, where a session keeps those of an earlier configuration.
     let wanted = parse(&NasIdentity::of(&shared.config.load())).or_else(|error| {
@@ -342,14 +382,7 @@ async fn execute_request(
     if !is_exact {
         drop_later_sessions(shared, request, &mut found, until).await?;
     }
-    if let [(ids, _)] = found[..] {
-        line_settings::check(shared, ids, &line, &change.2)?;
-        if !request.is_disconnect() {
-            route_tags::check(shared, ids, &change.2)?;
-        }
-    }
-    let (found, change) = plan(shared, request, found, change)?;
-    send_to_owners_and_wait(shared, request, &found, &change, until).await
+    Ok(found)
 }
 
 /// Waits for a condition that needs a quorum, and fails at the deadline.

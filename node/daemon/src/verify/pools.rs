@@ -1,28 +1,23 @@
 //! Tests whether the core carries a subscriber's packets, and routes the replies back to a member.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use holdfast_api::VerifyResult::{Failed, Passed, Untested};
 use holdfast_api::{ApiError, VerifiedItem};
 use holdfast_config::Config;
-use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::netlink::Netlink;
 use holdfast_io::pool_probe::ProbeToken;
-use ipnet::{IpNet, Ipv6Net};
+use ipnet::IpNet;
 
+use super::probe_sources::ProbeSources;
 use crate::NodeBackend;
 use crate::cluster::member_rpc::MemberRequest;
 
 /// How long each round waits for replies. The later rounds outlast a host's rate limit.
 const ROUNDS_MS: [u64; 6] = [100, 500, 1100, 1100, 1100, 1100];
 const NETWORKS_MAX: usize = 256;
-/// How many addresses of a network are examined for a free one.
-const CANDIDATES_MAX: usize = 1 << 16;
-
-/// A prefix of a pool, and the prefix length that a session gets from it.
-type Network = (IpNet, u8);
 
 /// `hosts` replace the DNS servers as targets.
 pub(crate) async fn check(backend: &NodeBackend, hosts: &[IpAddr]) -> Result<Vec<VerifiedItem>, ApiError> {
@@ -49,12 +44,12 @@ pub(crate) async fn check(backend: &NodeBackend, hosts: &[IpAddr]) -> Result<Vec
     );
     items.extend((!config.vrfs.is_empty()).then(|| Untested.of("pools", "the pools of VRFs")));
 
-    let taken =
-        BTreeSet::from_iter(space.named_addresses().into_iter().chain(space.gateways().map(IpAddr::from)));
+    let mut sources = ProbeSources::new(shared);
     let (mut sent, mut have_all_reported) = (Vec::new(), true);
     for wait_ms in ROUNDS_MS {
-        open.retain(|&(net, unit)| {
-            let Some(from) = free_address(shared, (net, unit), &taken) else {
+        sources.reserve(&open);
+        open.retain(|&(net, _)| {
+            let Some(from) = sources.of(net) else {
                 items.push(Untested.of("pools", format!("{net} has no free address")));
                 return false;
             };
@@ -105,32 +100,4 @@ fn targets(config: &Config, hosts: &[IpAddr]) -> Vec<IpAddr> {
         .copied()
         .chain(dns.filter(|dns| hosts.iter().all(|host| host.is_ipv4() != dns.is_ipv4())));
     all.filter(|to| !own.iter().any(|net| net.contains(to))).collect()
-}
-
-/// The address is not reserved, so that no login waits for it. If a session gets it meanwhile, the next round has another.
-fn free_address(shared: &NodeHandles, (net, unit): Network, taken: &BTreeSet<IpAddr>) -> Option<IpAddr> {
-    let start: u128 = rand::random();
-    let candidate = |index: usize| match net {
-        IpNet::V4(net) => {
-            let host = (start as u32).wrapping_add(index as u32) & net.hostmask().to_bits();
-            let address = Ipv4Addr::from_bits(net.network().to_bits() | host);
-            let is_host = net.prefix_len() > 30 || ![net.network(), net.broadcast()].contains(&address);
-            (is_host && shared.directory.holder(address).is_none()).then_some(address.into())
-        }
-        IpNet::V6(net) => {
-            let step = (index as u128).unbounded_shl(128 - u32::from(unit));
-            let address = Ipv6Addr::from_bits(
-                net.network().to_bits() | start.wrapping_add(step) & net.hostmask().to_bits(),
-            );
-            let (prefix, mut pools) =
-                (Ipv6Net::new(address, unit).ok()?.trunc(), shared.engine.subscribers.lock_prefixes());
-            pools
-                .of(holdfast_dataplane::vrf::VrfId::DEFAULT)
-                .claimant(prefix)
-                .is_none()
-                .then_some(address.into())
-        }
-    };
-    let size = 1_usize.checked_shl(unit.saturating_sub(net.prefix_len()).into()).unwrap_or(usize::MAX);
-    (0..size.min(CANDIDATES_MAX)).filter_map(candidate).find(|address| !taken.contains(address))
 }

@@ -243,6 +243,7 @@ fn session_of(tunnel: &Tunnel, entry: &SessionEntry) -> Session {
         open: entry.open,
         ipv6: entry.ipv6,
         mss_clamp: entry.mss_clamp,
+        is_mirrored: entry.is_mirrored,
         sequencing: entry.sequencing,
         encrypted: entry.mppe.is_some(),
         filters: entry.filters,

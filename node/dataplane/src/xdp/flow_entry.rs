@@ -37,6 +37,9 @@ const IS_MEMBER: u32 = 1 << 31;
 /// Flag in [`FlowEntry::burst`]: the session is policed, not shaped. See [`crate::rate::RateLimits::policing`].
 const IS_POLICED: u32 = 1 << 30;
 
+/// Flag in [`FlowEntry::filters`]: see [`crate::SessionEntry::is_mirrored`].
+const IS_MIRRORED: u16 = 1 << 15;
+
 const PAIR_BITS: u32 = 22;
 
 /// One direction of a session, upstream or downstream. Mirrors `struct flow_entry` of `node/bpf/fast.h`.
@@ -59,7 +62,7 @@ pub struct FlowEntry {
     pub mtu: u16,
     /// Partial checksum of the constant fields of the outer IPv4 header.
     pub outer_sum: u16,
-    /// The ID of the session's filter set.
+    /// The ID of the session's filter set, and [`IS_MIRRORED`].
     pub filters: u16,
     /// Index of the session's pair of slots, the two array elements that hold its flow entries. The VRF's
     /// ID is above the lower [`PAIR_BITS`].
@@ -154,6 +157,7 @@ impl FlowEntryPair {
                 shift_and_words: entry.shift_and_words | words << 6,
                 traits: entry.traits | version,
                 burst: entry.burst | flags,
+                filters: entry.filters | (u16::from(session.is_mirrored) * IS_MIRRORED),
                 ..entry
             });
             Some(Self { both, ends, extras, membership, tunnel: tunnel.id.get() })

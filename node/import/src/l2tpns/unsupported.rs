@@ -8,7 +8,7 @@ pub(super) const BGP: &str = "routes are announced by BIRD 2, which runs next to
                        [anycast] section has these settings";
 const PPPOE: &str = "Holdfast serves only L2TP; keep l2tpns, or another server, for PPPoE";
 const LOG: &str = "Holdfast logs to standard error; [log] level sets the verbosity";
-const SNOOP: &str = "Holdfast does not copy subscribers' packets, so interception (Cisco-AVPair intercept=, nsctl snoop) stops";
+const SNOOP: &str = "the orders of Cisco-AVPair intercept= and nsctl snoop do not carry over; add a [[mediation]], and give them again with \"holdfast intercept add\"";
 
 /// Names of variables or plugins, and the note for them.
 type UnsupportedNames = (&'static [&'static str], &'static str);

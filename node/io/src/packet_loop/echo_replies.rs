@@ -45,6 +45,7 @@ impl Worker {
     pub(super) fn answer_echo(&mut self, session: u32, request: &[u8]) {
         let shard = self.shard.settings.shard;
         self.table.session(session).shared.count_received(shard, request.len());
+        self.shard.mirror.note(self.table.session(session), crate::mirror::Content::IpPacket, request);
         self.shard.counters.count_uplink(1);
         let own = self.table.session(session).gateway();
         let packet = &mut self.free_slot()[HEADROOM..HEADROOM + request.len()];

@@ -16,6 +16,7 @@ use crate::batch::{BATCH, Destination};
 use crate::handle::PppFrameAddressing;
 use crate::inbound::InboundMessage;
 use crate::mailbox::{OUTGOING_CAPACITY, OutgoingMessage};
+use crate::mirror::Content;
 use crate::socket::ShardSocket;
 use crate::{MAX_DATAGRAM, clock};
 
@@ -207,12 +208,13 @@ impl Worker {
         let result = downlink::encapsulate_uncounted(&self.table, session, policy, self.send.slot(), at);
         let refill = match result {
             Ok(encapsulated) => {
+                if !self.is_retrying {
+                    session.shared.count_sent(policy.shard, length);
+                    self.shard.mirror.note(session, Content::IpPacket, &self.send.slot()[at..at + length]);
+                }
                 let octets = encapsulated.start..at + length;
                 self.send.push(&destination, octets, session.sequencing);
                 self.shard.counters.count_downlink();
-                if !self.is_retrying {
-                    session.shared.count_sent(policy.shard, length);
-                }
                 encapsulated.ask
             }
             Err(refill) => {

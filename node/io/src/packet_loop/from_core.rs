@@ -197,7 +197,9 @@ impl Worker {
     /// for the last, the same size.
     fn forward_gso_packet(&mut self, split: &GsoSplitLayout, session: u32, view: IpHeaderView) {
         let at = self.send.hold(view.length);
+        // A copy needs each segment in one piece.
         if self.can_send_directly(session, split.largest())
+            && !self.table.session(session).is_mirrored
             && self.try_bypass_queue(session, split.octets(), split.largest())
         {
             self.transmit_segments(split, session, &view, at);

@@ -17,6 +17,7 @@ use super::cross_shard::ReceiveMetadata;
 use crate::MAX_DATAGRAM;
 use crate::batch::{ReceiveBatch, Segments};
 use crate::inbound::{InboundMessage, is_terminate_request};
+use crate::mirror::Content;
 use crate::tun::{MIN_RING_WRITES, WriteCounts};
 
 /// Maximum PPP frames of unknown sessions that a shard sends to the control plane per second. The excess is
@@ -233,6 +234,7 @@ impl Worker {
                 if self.apply_upstream_filters(session, bytes) && self.shape_upstream(session, bytes) {
                     let entry = self.table.session(session);
                     entry.shared.count_received(self.shard.settings.shard, bytes.len());
+                    self.shard.mirror.note(entry, Content::IpPacket, bytes);
                     if entry.vrf.is_default() {
                         return Some(packet);
                     }

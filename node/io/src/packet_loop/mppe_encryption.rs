@@ -17,6 +17,7 @@ use super::egress::SEQUENCED_TOS;
 use crate::clock;
 use crate::handle::PppFrameAddressing;
 use crate::inbound::InboundMessage;
+use crate::mirror::Content;
 
 /// Packets that have waited this long for a key are dropped.
 const KEY_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -118,6 +119,7 @@ impl Worker {
             ns = Some(drawn.ns.ok_or(DropReason::SequenceExhausted)?);
         }
         let (policy, slot) = (&self.shard.settings, self.send.slot());
+        self.shard.mirror.note(session, Content::IpPacket, &slot[HEADROOM..HEADROOM + length]);
         let start = downlink::encapsulate_encrypted(&mut self.table, index, policy, slot, length, ns);
         let start = start.ok_or(DropReason::NoKey)?;
         self.send.push(&destination, start..HEADROOM + length, ns.is_some());

@@ -18,6 +18,7 @@ use holdfast_dataplane::table::sharing::ThreadNeeds;
 
 use super::Worker;
 use super::mppe_encryption::KeyAvailability;
+use crate::mirror::Content;
 use crate::process::stall::LONGEST_WAIT;
 
 /// A thread does not sleep for less than this only because a queued packet is due.
@@ -260,6 +261,7 @@ impl Worker {
                 return end;
             };
             session.shared.count_received(self.shard.settings.shard, length);
+            self.shard.mirror.note(session, Content::IpPacket, &released[end..end + length]);
             session.shared.buckets.count_held(self.shard.settings.shard, Direction::Up, length);
             self.shapers.pacer.count_packet();
             if session.vrf.is_default() {

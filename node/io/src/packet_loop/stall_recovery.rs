@@ -232,6 +232,7 @@ pub(super) mod tests {
             capture: Arc::default(),
             own_loss: Arc::default(),
             pool_probes: Arc::new(crate::pool_probe::PoolProbes::new(std::sync::Weak::new())),
+            mirror: Arc::default(),
             rate_samples: None,
             progress: ThreadProgressRegistry::default().sign_on("shard-0", Duration::MAX, Duration::ZERO),
         };

@@ -12,6 +12,7 @@ use holdfast_protocol::SessionIds;
 
 use super::Worker;
 use super::egress::SEQUENCED_TOS;
+use crate::mirror::Content;
 
 impl Worker {
     /// Switches a PPP frame from the session at index `from` to session `to`. `tos` is the outer TOS of the
@@ -24,6 +25,7 @@ impl Worker {
         match self.route_switched_frame(to, frame, tos) {
             Ok(()) => {
                 self.table.session(from).shared.count_received(shard, frame.len());
+                self.shard.mirror.note(self.table.session(from), Content::PppFrame, frame);
                 self.shard.counters.count_uplink(1);
             }
             // The drop has already been counted for session `to`, which faces the subscriber.
@@ -123,6 +125,7 @@ impl Worker {
         let start = encapsulation.write(slot, head, ns);
         self.send.push(&destination, start..end, is_numbered);
         self.table.session(to).shared.count_sent(shard, frame.len());
+        self.shard.mirror.note(self.table.session(to), Content::PppFrame, frame);
         self.shard.counters.count_downlink();
         Ok(())
     }

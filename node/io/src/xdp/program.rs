@@ -29,6 +29,7 @@ use super::FastPathConfig;
 use super::nic_attachment::index_of;
 use super::rings::RingBufferMaps;
 use super::vrf_maps::VrfMaps;
+use crate::mirror::XdpCopies;
 use crate::shared_memory::SharedMapping;
 
 mod map_reader;
@@ -180,6 +181,8 @@ pub(crate) struct XdpProgram {
     pub(super) rate_samples: Option<RateSamples<&'static [CacheLine]>>,
     /// `None` after the rings have been opened.
     pub(super) rings: Option<RingBufferMaps>,
+    /// `None` once a thread reads them.
+    pub(super) copies: Option<XdpCopies>,
     memberships: Array<MapData, u32>,
     ends6: HashMap<MapData, u32, RawMapValue<Ipv6Endpoints>>,
     extras: HashMap<MapData, u32, RawMapValue<V3HeaderFields>>,
@@ -248,6 +251,7 @@ impl XdpProgram {
         };
         let (rings, readers, division) = (take("rings"), take("readers"), take("division"));
         let (heartbeat, index, drop_routes) = (take("heartbeat"), take("address_index"), take("drop_routes"));
+        let (copies, lost_copies) = (take("copies"), take("lost_copies"));
         for name in [PROGRAM, PROBE] {
             let loaded = program.program_mut(name).expect("defined in the BPF object");
             let loaded: &mut Xdp = loaded.try_into().map_err(load_error)?;
@@ -261,6 +265,10 @@ impl XdpProgram {
             aggregates,
             rate_samples: (!config.is_standalone).then_some(RateSamples(mapped(&division, sample_lines)?)),
             rings: Some(RingBufferMaps::new(rings, &readers, &heartbeat)?),
+            copies: Some(XdpCopies {
+                ring: copies.try_into().map_err(load_error)?,
+                lost: lost_copies.try_into().map_err(load_error)?,
+            }),
             index: map_index(&index, config.capacity)?,
             memberships: memberships.try_into().map_err(load_error)?,
             ends6: ends6.try_into().map_err(load_error)?,

@@ -89,8 +89,18 @@ impl ForwardingUpdater {
                 IpNet::V6(net) => prefixes.insert(*net),
             };
         }
-        self.pools.pools.lock().expect("the lock is not poisoned").default.set_blackholed(addresses);
-        self.pools.prefixes.lock().expect("the lock is not poisoned").default.set_blackholed(prefixes);
+        self.pools
+            .pools
+            .lock()
+            .expect("the lock is not poisoned")
+            .default
+            .withhold(|it| it.blackholed = addresses);
+        self.pools
+            .prefixes
+            .lock()
+            .expect("the lock is not poisoned")
+            .default
+            .withhold(|it| it.blackholed = prefixes);
         self.routes.set_blackholes(active.keys().copied().collect());
         let has_new = active.keys().any(|net| !before.contains_key(net));
         let limit = if has_new { usize::MAX } else { 0 };

@@ -90,10 +90,12 @@ impl ForwardingUpdater {
         } else {
             entry.limits
         };
+        let is_mirrored = self.directory.intercepts().put(ids, row, &self.config.load());
         self.dataplane.update(TableUpdate::Session(SessionEntry {
             filters,
             name_servers,
             is_probed,
+            is_mirrored,
             bond: multi_line::bond(row, is_policed).and_then(Result::ok).map(Into::into),
             limits: limits.within(membership, SessionKind::of(row).next_lns().is_some()),
             ..entry
@@ -208,6 +210,7 @@ impl ForwardingUpdater {
         }
         self.directory.vrfs().remove(ids);
         self.directory.unverified().set(ids, None);
+        self.directory.intercepts().remove(self.now, ids);
         self.directory.nas().remove((ids.0, Some(ids.1)));
         self.routes.set_offsets(ids, None);
         self.routes.set_row(vrf, ids, None);
@@ -333,6 +336,7 @@ impl ForwardingUpdater {
             routes: route_sync::forwarded_routes(row, LinePreference::of(row)),
             mtu: rows::link_mtu(row, config.ppp.mtu),
             mss_clamp: config.ppp.mss_clamp,
+            is_mirrored: false,
             sequencing: row.sequencing_required,
             mppe: ppp.and_then(mppe::checkpoint).map(Box::new),
             name_servers: Arc::default(),

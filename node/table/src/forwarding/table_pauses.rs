@@ -48,6 +48,7 @@ impl ForwardingUpdater {
     /// Must be called after each applied log entry.
     pub(crate) fn follow_table_clock(&mut self, now: Duration, table: &Table) {
         self.follow_blackholes(now, table);
+        self.follow_intercepts(table);
         let table_time = Duration::from_millis(table.now_ms());
         let tick = AppliedTick { table_time, unix_s: table.unix_s(), local_time: now };
         if let Some(paused) = self.pauses.handle_tick(tick).filter(|_| !is_planted(Bug::TablePauseIgnored)) {

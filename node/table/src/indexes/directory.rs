@@ -183,6 +183,7 @@ impl SessionIndexEntry {
 #[derive(Debug, Default)]
 pub struct TunnelSessionIndex {
     pub blackholes: arc_swap::ArcSwap<crate::forwarding::blackholes::ActiveBlackholes>,
+    intercepts: Mutex<super::intercepts::InterceptIndex>,
     peers: DashMap<PeerAddressAndTunnelId, ExistingPeerTunnel>,
     tunnels: DashMap<TunnelId, TunnelIndexEntry, BuildTrustedKeyHasher>,
     ids: TunnelIdAllocator,
@@ -547,6 +548,11 @@ impl TunnelSessionIndex {
         for entry in &self.tunnels {
             visit(*entry.key(), entry.value());
         }
+    }
+
+    /// The lawful intercept orders, which no report may show.
+    pub fn intercepts(&self) -> MutexGuard<'_, super::intercepts::InterceptIndex> {
+        self.intercepts.lock()
     }
 
     /// The quotas of the sessions that have one.

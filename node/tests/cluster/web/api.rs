@@ -21,7 +21,7 @@ struct ApiRouteChecker<'a> {
 }
 
 impl ApiRouteChecker<'_> {
-    /// Asserts that lower roles are refused. Returns a client with `role`, and the description of the route's
+    /// Asserts that lower roles, and the separate role for intercepts, are refused. Returns a client with `role`, and the description of the route's
     /// responses.
     fn check_access(&mut self, role: &str, route: &str, path: &str, body: &Value) -> (HttpClient, Value) {
         let (method, template) = route.split_once(' ').unwrap();
@@ -36,6 +36,7 @@ impl ApiRouteChecker<'_> {
         let lesser = ROLES
             .iter()
             .take_while(|other| **other != role)
+            .chain((role != "intercept").then_some(&"intercept"))
             .map(|other| (HttpClient::with_token(self.cluster, 1, other), 403));
         for (client, status) in unauthorized.into_iter().chain(lesser) {
             let answer = client.send(method, path, &body.to_string());
@@ -94,7 +95,11 @@ fn request<'a>(route: &'a str, rest: &str) -> (&'a str, String) {
 #[test]
 fn every_route_enforces_its_role_and_matches_the_openapi_description() {
     let cluster = TestCluster::new();
-    configure(&cluster, &[1, 2, 3], "requests_per_second = 10000\n");
+    configure(
+        &cluster,
+        &[1, 2, 3],
+        "requests_per_second = 10000\n[[mediation]]\nname = 'md'\naddress = '127.0.0.1:9'\nheader = 'cisco'\n",
+    );
     let [_first, second, third] = cluster.start_three();
     let description = HttpClient::anonymous(&cluster, 1).get("/api/v1/openapi.json").json();
     schema::check_references(&description, &description);
@@ -288,6 +293,19 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
     );
     survey.ask("operate", "DELETE /blackholes/{address}", "100.64.0.99", Value::Null);
     assert_eq!(survey.get("read", "/blackholes", ""), json!([]));
+    let order = json!({ "id": 7, "device": "md", "user": "the-target" });
+    assert_eq!(
+        survey.ask("intercept", "POST /intercepts", "", order),
+        survey.get("intercept", "/intercepts", "")
+    );
+    survey.ask("intercept", "DELETE /intercepts/{id}", "7", Value::Null);
+    let log = survey.get("intercept", "/intercept-log", "?id=7");
+    assert!(
+        log[1]["event"] == "ended" && log[1]["by"].as_str().unwrap().starts_with("account intercept"),
+        "{log}"
+    );
+    let told = survey.cluster.log(1) + &survey.get("read", "/timeline", "").to_string();
+    assert!(!told.contains("the-target"), "{told}");
     let (path, body) = ("/api/v1/problems/dismiss", json!({ "subject": "retired" }));
     let (client, _) = survey.check_access("operate", "POST /problems/dismiss", path, &body);
     assert_eq!(client.send("POST", path, &body.to_string()).status, 404);

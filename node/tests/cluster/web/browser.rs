@@ -35,7 +35,7 @@ impl<'a> Browser<'a> {
             "--no-proxy-server",
             "--disable-background-networking",
             "--disable-component-update",
-            "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
+            "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE 10.73.0.*",
             // With this flag, Chromium exits when chromedriver does.
             "--remote-debugging-pipe",
         ];

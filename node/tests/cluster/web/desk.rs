@@ -1,20 +1,30 @@
-//! Tests in Chromium what a support desk does on a line's page, with HTTPS, RADIUS, CHAP and days of graph data.
+//! Tests in Chromium what a support desk does on a line's page, with real forwarding, HTTPS, RADIUS, CHAP and days of
+//! graph data.
 
 use std::fs;
+use std::net::UdpSocket;
+use std::time::Duration;
 
+use etherparse::PacketBuilder;
+use holdfast_cluster::NodeId;
+use holdfast_monitoring::quality::SeriesKey;
+use holdfast_monitoring::quality::samples::write_lossy_hours;
 use holdfast_ppp_client::Client;
+use holdfast_protocol::SessionId;
 use serde_json::json;
 
 use super::browser::{Browser, ENTER};
 use super::{LacThread, PASSWORD, configure};
-use crate::fixture::TestCluster;
+use crate::fixture::{CORE_HOST, TestCluster};
 use crate::mock_radius::{MockRadius, SECRET, STOP};
 
 const DAYS: u64 = 3;
 
 /// Stores the samples that node 1 would have taken in the last days.
-fn write_timeline(cluster: &TestCluster) {
+fn write_past_days(cluster: &TestCluster) {
     let now = holdfast_io::clock::unix().as_secs() / 3_600;
+    let line = SeriesKey::of_line(b"ann@isp", b"+49 30 7");
+    write_lossy_hours(&cluster.path("1"), NodeId::new(1), line, now - 24 * DAYS..now - 24).unwrap();
     fs::create_dir_all(cluster.path("1/timeline")).unwrap();
     for hour in now - 24 * DAYS..now {
         let sample = |at: u64| {
@@ -37,10 +47,35 @@ fn dial(cluster: &TestCluster, lac: &LacThread, call: u16, user: &'static str) {
     cluster.until("the call is online", || lac.is_up(call));
 }
 
+/// Uploads a packet of 1,000 bytes through node 1, and returns whether the reply has come down through node 3.
+fn exchange_packets(lac: &LacThread, call: u16) -> bool {
+    let core = UdpSocket::bind((CORE_HOST, 0)).unwrap();
+    core.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
+    let std::net::SocketAddr::V4(host) = core.local_addr().unwrap() else { unreachable!() };
+    let (sender, downloads) = std::sync::mpsc::channel();
+    lac.with(move |caller| {
+        let (client, mut packet) = (&mut caller.lac.call(SessionId::new(call).unwrap()).client, Vec::new());
+        let builder = PacketBuilder::ipv4(client.address().octets(), host.ip().octets(), 64);
+        builder.udp(4000, host.port()).write(&mut packet, &[7; 972]).unwrap();
+        let frame = client.ipv4_frame(&packet);
+        client.out.push(frame);
+        caller.impair = Box::new(move |_, frame| {
+            _ = frame.ends_with(&[8; 972]).then(|| sender.send(()));
+            Some(Duration::ZERO)
+        });
+    });
+    core.recv_from(&mut [0]).and_then(|(_, from)| core.send_to(&[8; 972], from)).is_ok()
+        && downloads.recv_timeout(Duration::from_millis(500)).is_ok()
+}
+
 #[test]
-#[ignore = "needs chromium and chromedriver"]
+#[ignore = "needs root, chromium and chromedriver"]
 fn line_page_stays_true_while_it_is_traced_selected_and_disconnected() {
-    let cluster = TestCluster::new();
+    TestCluster::with_forwarding(work_at_the_desk);
+}
+
+/// Long, because each step needs the state of the one before.
+fn work_at_the_desk(cluster: &TestCluster) {
     let (radius, pair) = (MockRadius::start(&cluster.address(0)), ["lns.example".to_owned()]);
     let pair = rcgen::generate_simple_self_signed(pair).unwrap();
     let [certificate, key] = ["web.pem", "web.key"].map(|name| cluster.path(name));
@@ -54,29 +89,32 @@ fn line_page_stays_true_while_it_is_traced_selected_and_disconnected() {
         radius.access.port(),
         radius.accounting.port()
     );
-    configure(&cluster, &[1, 2, 3], &sections);
+    configure(cluster, &[1, 2, 3], &sections);
     for node in 1..=3 {
         cluster.node(node).edit_configuration(|file| file.replace("[\"pap\"]", "[\"chap-md5\"]")).unwrap();
     }
-    write_timeline(&cluster);
+    write_past_days(cluster);
     let _nodes = cluster.start_three();
-    let lac = LacThread::new(&cluster, 1, 1);
-    dial(&cluster, &lac, 1, "ann@isp");
+    let lac = LacThread::new(cluster, 1, 1);
+    dial(cluster, &lac, 1, "ann@isp");
 
-    let (browser, origin) = (Browser::start(&cluster), format!("https://{}:9702", cluster.address(2)));
+    let (browser, origin) = (Browser::start(cluster), format!("https://{}:9702", cluster.address(2)));
     browser.resize(1280, 900);
     browser.go(&format!("{origin}/line?who=ann@isp&last=7d"));
     browser.type_into("#name", "support");
     browser.type_into("#password", &format!("{PASSWORD}{ENTER}"));
     browser.until_shows("#verdict .badge", "Online");
     browser.until_shows("footer", "UTC+05:30");
+    browser.until_shows("#quality", "5.0 %");
+    cluster.until("packets pass both ways", || exchange_packets(&lac, 1));
+    browser.until_shows("#sessions", "kB");
     browser.click("#trace");
     browser.until_shows("#trace-state", "Tracing");
     browser.click(".confirm summary");
     browser.evaluate("[1, 2].forEach(() => document.querySelector('.confirm button').click())");
     browser.until_shows("#verdict .badge", "Offline");
-    dial(&cluster, &lac, 2, "joann@isp");
-    dial(&cluster, &lac, 3, "ann@isp");
+    dial(cluster, &lac, 2, "joann@isp");
+    dial(cluster, &lac, 3, "ann@isp");
     browser.until_shows("#trace-lines", "IPCP");
     let trace = browser.text("#trace-lines");
     assert!(
@@ -88,6 +126,7 @@ fn line_page_stays_true_while_it_is_traced_selected_and_disconnected() {
     cluster.until("the session is billed", || !radius.records(STOP).is_empty());
 
     browser.until_shows("#verdict .badge", "Online");
+    cluster.until("packets pass after the redial", || exchange_packets(&lac, 3));
     browser.evaluate("getSelection().selectAllChildren(document.querySelector('main'))");
     cluster.until("a card says that it is held", || {
         browser.evaluate("!!document.querySelector('.held')") == true

@@ -40,7 +40,10 @@ pub(super) fn authenticate(config: &Config, headers: &HeaderMap) -> Result<Optio
         )));
     }
     let groups = only_value(headers, GROUPS_HEADER)?.split(',');
-    let Some(role) = groups.filter_map(|group| web.sso.role_of(group.trim())).max() else {
+    let Some(role) = groups
+        .filter_map(|group| web.sso.role_of(group.trim()))
+        .reduce(|a, b| if a.includes(b) { a } else { b })
+    else {
         let text = format!(
             "no group of the user {user} has a role; ask your administrator for access, or use a local account at /login"
         );

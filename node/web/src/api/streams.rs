@@ -149,7 +149,7 @@ impl StreamPermit {
             let has_same_users = account.limits.realms.is_none()
                 || self.web.config().login.default_realm == config.login.default_realm;
             account.name == before.name
-                && account.role >= before.role
+                && account.role.includes(before.role)
                 && account.limits == before.limits
                 && has_same_users
         };

@@ -115,7 +115,7 @@ impl PageLayout {
     }
 
     pub(crate) fn has_role(&self, role: Role) -> bool {
-        self.caller.as_ref().is_some_and(|caller| caller.account.role >= role)
+        self.caller.as_ref().is_some_and(|caller| caller.account.role.includes(role))
     }
 
     /// Returns the hidden CSRF field, which every POST form must contain.

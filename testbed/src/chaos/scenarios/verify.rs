@@ -1,5 +1,7 @@
 //! Scenario: `holdfast verify` passes in a working network, and names what a subscriber or the bill would lack.
 
+use std::collections::BTreeSet;
+
 use holdfast_api::{VerifiedItem, VerifyResult};
 use holdfast_host::apt::install_missing;
 use holdfast_host::command::run;
@@ -15,8 +17,6 @@ const NO_ACCOUNTING: &str = "add table inet closed; add chain inet closed out { 
 
 pub(crate) fn finds_faults(fixture: &mut ChaosFixture) -> Result<()> {
     install_missing(&[("nft", "nftables")])?;
-    let results =
-        |all: Vec<VerifiedItem>| Vec::from_iter(all.into_iter().map(|it| (it.node, it.check, it.result)));
     for (id, node) in &fixture.bed.nodes {
         node.namespace.ip("link set r1 mtu 1600")?;
         fixture.bed.router(1).namespace.ip(&format!("link set n{id} mtu 1600"))?;
@@ -28,8 +28,10 @@ pub(crate) fn finds_faults(fixture: &mut ChaosFixture) -> Result<()> {
 
     run(fixture.bed.router(1).namespace.command("nft").arg(RATE_LIMIT))?;
     let limited = verify(fixture)?;
-    if results(limited.clone()) != results(healthy.clone()) {
-        fixture.violation(format!("a router's ICMP rate limit changes {healthy:?} to {limited:?}"));
+    let [before, after] = [&healthy, &limited].map(|all| probe_results(all));
+    if before != after {
+        let [gone, new] = [&before - &after, &after - &before];
+        fixture.violation(format!("a router's ICMP rate limit changes {gone:?} to {new:?}"));
     }
 
     fixture.measure_event(|bed| {
@@ -52,14 +54,18 @@ pub(crate) fn finds_faults(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.restore()
 }
 
+/// The results of the checks that a router's ICMP errors can reach. Others, such as the current problems, change by
+/// themselves on a busy host.
+fn probe_results(all: &[VerifiedItem]) -> BTreeSet<(u64, VerifyResult, String)> {
+    let probes = all.iter().filter(|it| ["mtu", "pools"].contains(&&it.check[..]));
+    probes.map(|it| (it.node, it.result, it.text.clone())).collect()
+}
+
 fn verify(fixture: &ChaosFixture) -> Result<Vec<VerifiedItem>> {
     let hosts = [format!("--host={CORE}"), format!("--host={CORE6}")];
     let output =
         fixture.bed.nodes[&1].command(&["verify", "--json", "--wait=0", &hosts[0], &hosts[1]]).output()?;
-    let mut all: Vec<VerifiedItem> =
-        serde_json::from_slice(&output.stdout).map_err(|_| Error::Unmet(format!("verify: {output:?}")))?;
-    all.sort_by(|a, b| (a.node, &a.check, a.result).cmp(&(b.node, &b.check, b.result)));
-    Ok(all)
+    serde_json::from_slice(&output.stdout).map_err(|_| Error::Unmet(format!("verify: {output:?}")))
 }
 
 /// Every member must have such an item.
@@ -67,6 +73,6 @@ fn expect(fixture: &mut ChaosFixture, all: &[VerifiedItem], check: &str, result:
     let found = Vec::from_iter(all.iter().filter(|it| it.check == check && it.text.contains(text)));
     let has = |node: &u8| found.iter().any(|it| it.node == u64::from(*node) && it.result == result);
     if !fixture.bed.nodes.keys().all(has) {
-        fixture.violation(format!("{check} of {text} is not {result:?} on every member: {all:?}"));
+        fixture.violation(format!("{check} of {text} is not {result:?} on every member: {found:?}"));
     }
 }

@@ -244,6 +244,7 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
             name_servers: Arc::new(vec![SocketAddr::from(LAC).ip()]),
             mtu: MTU,
             mss_clamp: true,
+            is_mirrored: false,
             is_probed: true,
             shared_address: None,
             bond: None,

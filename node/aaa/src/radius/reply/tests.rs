@@ -37,7 +37,7 @@ fn interpret_reply(
     let mut builder = Builder::new(code, 1);
     write(&mut builder);
     let octets = builder.finish_reply(b"s", &[0; 16]).expect("packet fits");
-    let ParsedReply { decision, findings } = read(&Packet::parse(&octets).expect("well-formed"), request);
+    let ParsedReply { decision, findings, .. } = read(&Packet::parse(&octets).expect("well-formed"), request);
     let invalid = findings.iter().filter(|finding| matches!(finding.outcome, Outcome::Invalid(_)));
     (decision, invalid.map(ToString::to_string).collect())
 }

@@ -54,6 +54,7 @@ impl SingleSignOn {
             Role::Read => &self.read_groups,
             Role::Support => &self.support_groups,
             Role::Operate => &self.operate_groups,
+            Role::Intercept => &[],
         }
     }
 }

@@ -159,6 +159,12 @@ fn on_reply(
         let name = Some(config.login.radius_name(&request.name)).filter(|name| *name != request.name);
         profile.grant.identity.accounted_user = name.unwrap_or_default();
     }
+    if let LoginDecision::Accept(profile) = &mut reading.decision
+        && reading.has_intercept_order
+    {
+        profile.grant.intercept =
+            super::intercept::of_accept(shared, &packet, &request.name, (group, server));
+    }
     if reading.findings.iter().any(|finding| finding.outcome != Outcome::Applied) {
         let _span = span();
         ignored_attribute_log::report(shared, &reading.findings, &request.name, server);

@@ -28,6 +28,8 @@ pub(crate) fn keep_identity(
     before: &Grant,
     new: &mut Grant,
 ) -> Result<(), LoginDenial> {
+    // An order lasts for the session.
+    new.intercept = before.intercept.clone().or(new.intercept.take());
     // A local user's session has had no Start.
     let first = &before.identity;
     if first.server_group.is_empty() {

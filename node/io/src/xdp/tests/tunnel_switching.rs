@@ -4,6 +4,7 @@ use holdfast_dataplane::downlink::V2_DATA_HEADERS_LEN;
 use holdfast_dataplane::header;
 
 use super::*;
+use crate::mirror::{Content, PacketCopy};
 use crate::samples::entries::{session, session_id, tunnel_id};
 
 #[test]
@@ -13,7 +14,8 @@ fn switched_frames_are_relayed_unchanged() {
     let mut next = tunnel(5);
     next.peer = "203.0.113.7:1701".parse().expect("an address");
     next.local = Some("203.0.113.1:1701".parse().expect("an address"));
-    let sessions = [session(4, 11, [10, 0, 0, 1]), session(5, 12, [10, 0, 0, 2])];
+    let mut sessions = [session(4, 11, [10, 0, 0, 1]), session(5, 12, [10, 0, 0, 2])];
+    sessions[0].is_mirrored = true;
     let mut bed = XdpFixture::new(&[lac.clone(), next.clone()], &sessions);
     let done = Command::new("ip")
         .args("neigh replace 203.0.113.7 lladdr 02:00:00:00:00:07 dev core nud permanent".split(' '))
@@ -66,6 +68,9 @@ fn switched_frames_are_relayed_unchanged() {
     }
     let sent = sessions.map(|session| session.shared.totals().sent_octets);
     assert_eq!(sent, [48, 48]);
+    let mut copies = bed.kernel.copies.take().expect("the maps");
+    let copy = || PacketCopy { session: ids[0], content: Content::PppFrame, bytes: frame.to_vec() };
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| copies.next())), [(); 8].map(|()| copy()));
 
     // Without the other leg, the frame goes to the slow path.
     bed.apply(TableUpdate::RemoveSession(ids[1].0, ids[1].1));

@@ -11,7 +11,7 @@ use holdfast_cluster::commands::{
 use holdfast_cluster::limits::{COMMAND_VERSION, TABLE_TIME_JUMP_MAX_MS};
 use holdfast_cluster::migrate::v17::ExtensionEntry;
 use holdfast_cluster::migrate::v17::extension_change::Action;
-use holdfast_cluster::records::{Blackhole, MultiLine, SessionRow, TunnelRow, TunnelState, Vrf};
+use holdfast_cluster::records::{Blackhole, Intercept, MultiLine, SessionRow, TunnelRow, TunnelState, Vrf};
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::{ME, rows};
@@ -106,6 +106,19 @@ impl CommandSequenceBuilder {
             13 if argument & 0x40 != 0 => {
                 let nodes = |bit: u8| Vec::from_iter((argument & bit != 0).then_some(OTHER_NODE));
                 self.push(SetMaintenance { before: nodes(1), after: nodes(2) });
+            }
+            13 if argument & 0x30 == 0x30 => {
+                let (id, ended_unix_s) = (u32::from(argument & 1), u64::from(argument & 2));
+                let sessions = self
+                    .table
+                    .tunnels()
+                    .flat_map(|(tunnel, it)| it.sessions().map(move |(id, row)| ((tunnel, id), row)));
+                let order = Intercept { id, ended_unix_s, ..Intercept::default() };
+                let order = sessions.last().map(|(ids, row)| order.for_session(ids, row)).unwrap_or_default();
+                self.push(Intercept {
+                    session: order.session.clone().filter(|_| argument & 4 == 0),
+                    ..order
+                });
             }
             13 if argument & 0x20 != 0 => {
                 let until_ms = self.table.elapsed_ms().saturating_add(u64::from(argument >> 2 & 7) * 1_000);
