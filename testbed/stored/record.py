@@ -23,7 +23,7 @@ REPLIES = {"netmask": {8: bytes([198, 51, 100, 10]), 9: bytes([255, 255, 255, 0]
 ORDER = [b"li-action=1", b"intercept-id=7", b"md-ip-addr=192.0.2.99", b"md-port=5000"]
 
 
-def section(header, **keys):
+def section(header, /, **keys):
     return header + "\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in keys.items())
 
 

@@ -54,7 +54,7 @@ impl TestCluster {
         )
     }
 
-    /// Runs `test` in a namespace that has address 0 and [`CORE_HOST`], and routes the pool to node 3. The nodes have
+    /// Runs `test` in a namespace that has address 0 and [`CORE_HOST`], and routes the pool to node 1. The nodes have
     /// namespaces and TUN interfaces. Needs root.
     pub(crate) fn with_forwarding(test: impl FnOnce(&Self) + Send) {
         let hub = Namespace::create_router("hub").unwrap();
@@ -69,7 +69,7 @@ impl TestCluster {
             host.ip("route add default via 10.73.0.10").unwrap();
         }
         hub.ip(&format!("addr add {CORE_HOST} dev lo"))
-            .and_then(|_| hub.ip(&format!("route add {POOL} via 10.73.0.13")))
+            .and_then(|_| hub.ip(&format!("route add {POOL} via 10.73.0.11")))
             .unwrap();
         hub.enter(|| test(&Self::at(([10, 73, 0], 10), hosts.into()))).unwrap();
     }

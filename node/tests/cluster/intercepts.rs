@@ -112,7 +112,7 @@ fn switched_session_is_copied_as_ip_packets_by_its_line() {
     let device = Device::add_to(&cluster, &forward_section(&cluster, "lacs = ['any']"));
     let _next = start_next_lns(&cluster, POOL);
     let _daemons = cluster.start_three();
-    intercept(&cluster, 1, "add 77 --device md --line 030257");
+    intercept(&cluster, 1, "add 77 --device md --line 0301");
     let mut line = PingingLac::dial(&cluster, 1, false);
     assert_eq!(device.until_copied(&cluster, &mut line, &[1, 2, 3]).len(), 1);
     assert_eq!(intercept(&cluster, 2, "list")[0].lost, 0, "PPP's own frames are no loss");

@@ -47,7 +47,7 @@ fn dial(cluster: &TestCluster, lac: &LacThread, call: u16, user: &'static str) {
     cluster.until("the call is online", || lac.is_up(call));
 }
 
-/// Uploads a packet of 1,000 bytes through node 1, and returns whether the reply has come down through node 3.
+/// Uploads a packet of 1,000 bytes to the core, and returns whether the reply has arrived.
 fn exchange_packets(lac: &LacThread, call: u16) -> bool {
     let core = UdpSocket::bind((CORE_HOST, 0)).unwrap();
     core.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
@@ -105,9 +105,9 @@ fn work_at_the_desk(cluster: &TestCluster) {
     browser.type_into("#password", &format!("{PASSWORD}{ENTER}"));
     browser.until_shows("#verdict .badge", "Online");
     browser.until_shows("footer", "UTC+05:30");
-    browser.until_shows("#quality", "5.0 %");
-    cluster.until("packets pass both ways", || exchange_packets(&lac, 1));
-    browser.until_shows("#sessions", "kB");
+    browser.until_shows("#quality", "5 %");
+    cluster.until("packets pass both ways", || exchange_packets(&lac, 1) && exchange_packets(&lac, 1));
+    browser.until_shows("#sessions", "KiB");
     browser.click("#trace");
     browser.until_shows("#trace-state", "Tracing");
     browser.click(".confirm summary");
