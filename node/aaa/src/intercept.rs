@@ -178,3 +178,46 @@ impl Parts {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use holdfast_config::test_config;
+
+    use super::*;
+    use crate::radius::{Builder, Code};
+
+    const ORDER: [&str; 4] = ["li-action=1", "intercept-id=00000042", "md-ip-addr=10.0.0.9", "md-port=5000"];
+
+    fn read_pairs(pairs: &[&str], is_entitled: bool, version: u32) -> Option<Result<Instruction, Refusal>> {
+        let config =
+            test_config::with("[[mediation]]\nname = 'md'\naddress = '10.0.0.9:5000'\nheader = 'cisco'\n");
+        let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
+        for pair in pairs {
+            builder.vendor(
+                CISCO,
+                CISCO_ORDER,
+                &[&[0x80, 0, pair.len() as u8], pair.as_bytes(), &[0; 3]].concat(),
+            );
+        }
+        let octets = builder.finish_request(b"s").unwrap();
+        read(&Packet::parse(&octets).unwrap(), &config, || is_entitled, version)
+    }
+
+    #[test]
+    fn only_a_whole_order_of_an_entitled_sender_for_a_listed_device_starts() {
+        let order = Intercept { id: 42, device: "md".into(), ..Intercept::default() };
+        assert_eq!(read_pairs(&ORDER, true, INTERCEPT_VERSION), Some(Ok(Instruction::Start(order))));
+        assert_eq!(read_pairs(&[], true, INTERCEPT_VERSION), None);
+        assert_eq!(read_pairs(&["li-action=2"], false, INTERCEPT_VERSION), Some(Ok(Instruction::Nothing)));
+        let elsewhere = [ORDER[0], ORDER[1], ORDER[2], "md-port=5001"];
+        for (pairs, is_entitled, version, cause) in [
+            (&ORDER[..], false, INTERCEPT_VERSION, "may not give orders"),
+            (&ORDER[..3], true, INTERCEPT_VERSION, "lacks a valid"),
+            (&elsewhere, true, INTERCEPT_VERSION, "no [[mediation]] has the address 10.0.0.9:5001"),
+            (&ORDER, true, INTERCEPT_VERSION - 1, "finalization"),
+        ] {
+            let refusal = read_pairs(pairs, is_entitled, version).unwrap().unwrap_err();
+            assert!(refusal.id == 42 && refusal.text.contains(cause), "{refusal:?}");
+        }
+    }
+}

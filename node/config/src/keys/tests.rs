@@ -193,6 +193,10 @@ secret = "s"
 [[coa_client]]
 address = "10.0.0.6"
 secret_file = "sixth"
+[[mediation]]
+name = "first"
+address = "10.0.0.8:5000"
+header = "cisco"
 "#;
 
 /// The value `transport = "tls"`, with the other keys that it requires.

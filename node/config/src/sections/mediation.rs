@@ -77,3 +77,31 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::test_config;
+
+    fn device(name: &str, address: &str) -> String {
+        format!("[[mediation]]\nname = '{name}'\naddress = '{address}'\nheader = 'cisco'\n")
+    }
+
+    #[test]
+    fn device_needs_an_address_of_its_own() {
+        let error = |text: String| test_config::parse(&text).unwrap_err().to_string();
+        assert!(error(device("a", "224.0.0.9:5000")).contains("one host"));
+        assert!(error(device("a", "10.0.0.9:5000") + &device("b", "10.0.0.9:5000")).contains("listed twice"));
+    }
+
+    #[test]
+    fn reseller_can_order_nothing() {
+        let server =
+            |more: &str| format!("[[radius]]\naddress = '10.0.0.5'\nsecret = 's'\ngroup = 'shop'\n{more}\n");
+        let error = test_config::parse(&server("intercept = true")).unwrap_err().to_string();
+        assert!(error.contains("a reseller's server cannot order"), "{error}");
+        let config = test_config::with(&server(
+            "[[coa_client]]\naddress = '10.0.0.0/24'\nsecret = 's'\nintercept = true",
+        ));
+        assert_eq!([5, 6].map(|host| config.client_may_intercept([10, 0, 0, host].into())), [false, true]);
+    }
+}

@@ -229,22 +229,12 @@ fn ethernet(packet: &[u8]) -> Vec<u8> {
 
 #[test]
 fn bpf_object_was_compiled_from_the_current_source() {
-    let source = concat!(
-        include_str!("../../../bpf/division.h"),
-        include_str!("../../../bpf/ethernet.h"),
-        include_str!("../../../bpf/fast.h"),
-        include_str!("../../../bpf/limits.h"),
-        include_str!("../../../bpf/lookup.h"),
-        include_str!("../../../bpf/maps.h"),
-        include_str!("../../../bpf/outer.h"),
-        include_str!("../../../bpf/packet.h"),
-        include_str!("../../../bpf/policer.h"),
-        include_str!("../../../bpf/redirects.h"),
-        include_str!("../../../bpf/rings.h"),
-        include_str!("../../../bpf/sum.h"),
-        include_str!("../../../bpf/vrfs.h"),
-        include_str!("../../../bpf/fast.bpf.c")
-    );
+    let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../bpf");
+    let mut files = Vec::from_iter(dir.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+    files.retain(|file| file.extension().is_some_and(|it| it == "h"));
+    files.sort();
+    files.push(dir.join("fast.bpf.c"));
+    let source = Vec::from_iter(files.iter().flat_map(|file| std::fs::read(file).unwrap()));
     let mark: String = Md5::digest(source).iter().map(|octet| format!("{octet:02x}")).collect();
     let has_mark = OBJECT.windows(mark.len()).any(|window| window == mark.as_bytes());
     assert!(has_mark, "run node/bpf/build.sh");

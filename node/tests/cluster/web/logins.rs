@@ -20,15 +20,15 @@ fn logout_from_an_older_tab_works_and_outlasts_the_account() {
     assert_eq!(log_out(&second, older_tab.field("csrf"), &second.origin), 303);
     assert_eq!([&first, &second].map(|client| client.get("/").status), [303; 2]);
 
-    let keys = || std::fs::read(cluster.path("1/web-keys")).unwrap();
-    let (third, before) = (anonymous.clone().logged_in("support"), keys());
+    let keys = || std::fs::read_to_string(cluster.path("1/web-keys")).unwrap_or_default();
+    let third = anonymous.clone().logged_in("support");
     let rename = |file: &str, [old, new]: [&str; 2]| {
         ["read", "support"].iter().fold(file.to_owned(), |file, name| {
             file.replace(&format!("name = '{old}{name}'"), &format!("name = '{new}{name}'"))
         })
     };
     cluster.edit(1, |file| rename(file, ["", "other "]));
-    cluster.until("the removal is stored", || keys() != before && third.get("/").status == 303);
+    cluster.until("the removal is stored", || keys().contains("\"support\"") && third.get("/").status == 303);
     cluster.edit(1, |file| rename(file, ["other ", ""]));
     assert_eq!([&first, &second, &third].map(|client| client.get("/").status), [303; 3]);
     assert_eq!(anonymous.logged_in("read").get("/").status, 200);

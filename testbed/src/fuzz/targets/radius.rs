@@ -1,10 +1,17 @@
 //! Fuzz target for RADIUS requests and replies. Nothing may panic, and every parsed packet must survive
 //! re-encoding.
 
+use std::sync::LazyLock;
+
+use holdfast_aaa::intercept;
 use holdfast_aaa::radius::reply::{self, AccessRequestInfo};
 use holdfast_aaa::radius::{Builder, Code, Packet, verify_reply, verify_request};
+use holdfast_config::{Config, test_config};
 
 const SECRET: &[u8] = b"secret";
+static CONFIG: LazyLock<Config> = LazyLock::new(|| {
+    test_config::with("[[mediation]]\nname = 'md'\naddress = '10.0.0.9:5000'\nheader = 'juniper'\n")
+});
 
 pub(super) fn run(received: &[u8]) {
     let _ = verify_request(received, SECRET);
@@ -22,6 +29,7 @@ pub(super) fn run(received: &[u8]) {
         context: Default::default(),
     };
     let _ = reply::read(&packet, &info);
+    let _ = intercept::read(&packet, &CONFIG, || true, u32::MAX);
     let mut builder = Builder::new(Code(packet.code().0), packet.id());
     for attribute in packet.attributes() {
         let _ = (attribute.u32(), attribute.text(), attribute.prefix(), attribute.ipv6());
