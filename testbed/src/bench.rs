@@ -1,10 +1,13 @@
 //! The `bench` command: forwarding rates compared with l2tpns, session setup rate, and memory and CPU per
 //! session. The daemon runs with its durable Raft log.
 
+mod churn;
 mod cluster;
 mod console;
 pub(crate) mod forwarding;
+mod instructions;
 mod mass_reconnect;
+mod operations;
 mod overload;
 mod probes;
 pub(crate) mod radius;
@@ -72,9 +75,15 @@ pub struct Options {
     /// Measure the CPU time and memory for `--sessions` calls with 1, 2 and 64 packet threads, in this many rounds
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u32).range(1..))]
     threads: Option<u32>,
-    /// Measure how long the pages of the web console take with N lines
-    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000")]
-    console: Option<u32>,
+    /// Count the instructions, allocations and system calls of one call with callgrind, and keep its profile in FILE
+    #[arg(long, value_name = "FILE", num_args = 0..=1)]
+    instructions: Option<Option<PathBuf>>,
+    /// Measure the CPU time and memory of each command, API route and console page, with N / 10 and N lines
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000", value_parser = clap::value_parser!(u32).range(1_000..))]
+    operations: Option<u32>,
+    /// Measure the memory while N calls with new user names come and go, `--sessions` at a time
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "1000000")]
+    churn: Option<u32>,
     /// Measure the packet rates of MPPE and sequenced sessions in a cluster of two, in this many rounds (needs root)
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
     anchored: Option<u8>,
@@ -107,7 +116,7 @@ pub struct Options {
     /// If the host's kernel has that module, also compares the CPU time on the host.
     #[arg(long)]
     kernel_l2tp: bool,
-    /// Path of a `holdfast` binary to compare with, for `--isp-mix`, `--threads` and `setup` cases
+    /// Path of a `holdfast` binary to compare with, for `--isp-mix`, `--threads`, `--instructions` and `setup` cases
     #[arg(long, value_name = "PROGRAM", conflicts_with = "setup")]
     baseline: Option<PathBuf>,
     /// Connect N sessions and their tunnels at once, as after an outage
@@ -160,7 +169,7 @@ impl Options {
     pub fn run(self) -> Result<ExitCode, Box<dyn std::error::Error>> {
         // Measure the release build, because users install that build.
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
-        let counts = [self.hold, self.cluster, self.outage, self.probes, self.console, self.threads];
+        let counts = [self.hold, self.cluster, self.outage, self.probes, self.operations, self.threads];
         let has_own_bed = self.anchored.or(self.ethernet).or(self.isp_mix).is_some()
             || self.scale.or(self.redial).is_some()
             || self.overload.is_some()
@@ -169,11 +178,13 @@ impl Options {
             || self.one_rate.is_some()
             || self.kernel_l2tp
             || self.aggregate;
-        if !self.setup && !has_own_bed && counts == [None; 6] {
+        let is_setup = self.setup || self.instructions.is_some() || self.churn.is_some();
+        if !is_setup && !has_own_bed && counts == [None; 6] {
             return Ok(self.path.run(&program, self.baseline.as_deref(), self.json.flatten().as_deref())?);
         }
         // The cluster benchmark installs its own namespace cleanup.
-        if self.setup || self.hold.or(self.outage).or(self.probes).or(self.console).or(self.threads).is_some()
+        if is_setup
+            || self.hold.or(self.outage).or(self.probes).or(self.operations).or(self.threads).is_some()
         {
             cleanup::install()?;
         }
@@ -189,6 +200,11 @@ impl Options {
             let result = setup(&setting, self.radius)?;
             passed &= result.is_complete();
             self.print(&result)?;
+        }
+        if let Some(profile) = &self.instructions {
+            holdfast_host::apt::install_missing(&[("valgrind", "valgrind")])?;
+            let costs = instructions::run_all(&setting, self.baseline.as_deref(), profile.as_deref())?;
+            costs.iter().try_for_each(|cost| self.print(cost))?;
         }
         if let Some(count) = self.hold {
             let result = hold(&setting, count, Duration::from_secs(self.seconds))?;
@@ -229,10 +245,14 @@ impl Options {
                 .iter()
                 .try_for_each(|row| self.print(row))?;
         }
-        if let Some(count) = self.console {
-            let result = console::console(&setting, count)?;
-            passed &= result.sessions_lost == 0;
+        if let Some(count) = self.operations {
+            holdfast_host::apt::install_missing(&[("time", "time")])?;
+            let result = operations::run(&setting, count)?;
+            passed &= result.flood.sessions_lost == 0;
             self.print(&result)?;
+        }
+        if let Some(calls) = self.churn {
+            churn::run(&setting, calls, |memory| self.print(memory))?;
         }
         if let Some(rounds) = self.anchored {
             crate::chaos::prepare()?;
@@ -307,6 +327,16 @@ fn start(setting: &BenchParams, sessions: u32) -> Result<(NodeUnderTest, Simulat
 /// Starts a simulator with `sessions` subscribers for a running node. Each simulator gets a new source
 /// address, because the node throttles subscribers that redial repeatedly within seconds.
 fn start_simulator(setting: &BenchParams, node: &NodeUnderTest, sessions: u32) -> Result<Simulator, Error> {
+    start_simulator_as(setting, node, sessions, USER)
+}
+
+/// Like [`start_simulator`], with a user name in which `%` is replaced by the subscriber's number.
+fn start_simulator_as(
+    setting: &BenchParams,
+    node: &NodeUnderTest,
+    sessions: u32,
+    user: &str,
+) -> Result<Simulator, Error> {
     static NEXT_SOURCE_HOST: AtomicU8 = AtomicU8::new(1);
     let plan = LoadGeneratorConfig {
         target: node.daemon.address(),
@@ -314,7 +344,7 @@ fn start_simulator(setting: &BenchParams, node: &NodeUnderTest, sessions: u32) -
         lacs: LACS,
         tunnels: setting.tunnels,
         sessions,
-        user: USER.into(),
+        user: user.into(),
         password: USER.into(),
         ..LoadGeneratorConfig::default()
     };

@@ -14,7 +14,7 @@ use crate::restart::Error;
 
 /// Timeout for all sessions to come up.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(180);
-const STOPS_SENT_AFTER: Duration = Duration::from_secs(2);
+pub(super) const STOPS_SENT_AFTER: Duration = Duration::from_secs(2);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Result of one setup measurement.

@@ -53,13 +53,9 @@ fn niceness(stat: &str) -> Option<i32> {
 
 /// Returns the CPU time of all threads of a process, with nanosecond resolution.
 pub(crate) fn process_cpu_time(pid: u32) -> Result<Duration> {
-    let path = format!("/proc/{pid}/task");
-    let threads = fs::read_dir(&path).map_err(|source| Error::io(&path, source))?;
-    // The time of threads that have exited is not included.
-    let stats =
-        threads.flatten().filter_map(|thread| fs::read_to_string(thread.path().join("schedstat")).ok());
-    let nanoseconds = stats.filter_map(|stat| stat.split_whitespace().next()?.parse::<u64>().ok());
-    Ok(Duration::from_nanos(nanoseconds.sum()))
+    let clock = nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid.cast_signed()));
+    let time = clock.and_then(nix::time::clock_gettime);
+    time.map(Duration::from).map_err(|errno| Error::io("the CPU clock of a process", errno.into()))
 }
 
 /// Cumulative busy and total ticks of a set of cores.

@@ -1,0 +1,138 @@
+//! `bench --instructions`: what one call costs in user space, counted by callgrind. Unlike times, the counts
+//! repeat on a busy host.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use std::{fmt, fs, io, thread};
+
+use holdfast_host::command::run;
+use holdfast_host::process::poll;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use serde::Serialize;
+
+use super::radius::MockRadiusServer;
+use super::setup::STOPS_SENT_AFTER;
+use super::{BenchParams, open_tunnels, start_simulator_as};
+use crate::restart::Error;
+
+const CALLS: u32 = 2_000;
+const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
+const ALLOCATORS: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"];
+/// glibc appends the name of the processor's variant.
+const COPIERS: [&str; 2] = ["__memcpy_", "__memmove_"];
+
+/// The cost of one call with CHAP, RADIUS and an accounting Start, on a standalone node without a TUN interface.
+#[derive(Debug, Default, PartialEq, Serialize)]
+pub(crate) struct CallCost {
+    is_baseline: bool,
+    instructions: u64,
+    allocations: u64,
+    copies: u64,
+    system_calls: u64,
+}
+
+impl fmt::Display for CallCost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { is_baseline, instructions, allocations, copies, system_calls } = self;
+        let name = if *is_baseline { "baseline" } else { "holdfast" };
+        write!(
+            f,
+            "{name}, per call: {instructions} instructions, {allocations} allocations, {copies} calls of memcpy, \
+             {system_calls} system calls"
+        )
+    }
+}
+
+/// Measures the program and then the baseline. The program's profile is copied to `keep`.
+pub(super) fn run_all(
+    setting: &BenchParams,
+    baseline: Option<&Path>,
+    keep: Option<&Path>,
+) -> Result<Vec<CallCost>, Error> {
+    let profile = record(setting, &setting.program)?;
+    keep.map(|file| fs::write(file, &profile)).transpose()?;
+    let mut costs = vec![CallCost::of(&profile, CALLS.into())?];
+    if let Some(program) = baseline {
+        costs.push(CallCost { is_baseline: true, ..CallCost::of(&record(setting, program)?, CALLS.into())? });
+    }
+    Ok(costs)
+}
+
+/// Returns callgrind's profile, from the first ICRQ to the last accounting Start.
+fn record(setting: &BenchParams, program: &Path) -> Result<String, Error> {
+    let (radius, dir) = (MockRadiusServer::start().map_err(io::Error::other)?, tempfile::tempdir()?);
+    let launcher = [
+        "valgrind",
+        "--tool=callgrind",
+        "--instr-atstart=no",
+        "--collect-systime=yes",
+        "--compress-strings=no",
+        &format!("--callgrind-out-file={}", dir.path().join("profile").display()),
+    ];
+    let launcher = launcher.map(str::to_owned).into();
+    let settings = Settings { shards: 1, sections: radius.section(), launcher, ..Settings::default() };
+    let mut node = NodeUnderTest::with(program, &settings)?;
+    node.daemon.start()?;
+    let pid = format!("--pid={}", node.daemon.pid().unwrap_or_default());
+    let tell = |words: &[&str]| run(Command::new("vgdb").arg(&pid).args(words)).map_err(io::Error::other);
+
+    let mut simulator = start_simulator_as(setting, &node, CALLS, "line%@isp.example")?;
+    open_tunnels(&mut simulator, setting.tunnels)?;
+    thread::sleep(STOPS_SENT_AFTER);
+    let starts = radius.starts() + CALLS as usize;
+    tell(&["instrumentation", "on"])?;
+    simulator.dial(CALLS, Some(setting.concurrency))?;
+    simulator.wait_until("all sessions up", SETUP_TIMEOUT, |it| it.sessions_open == u64::from(CALLS))?;
+    poll(SETUP_TIMEOUT, || (radius.starts() >= starts).then_some(()))
+        .ok_or_else(|| io::Error::other("some accounting Starts did not arrive"))?;
+    tell(&["dump"])?;
+    Ok(fs::read_to_string(dir.path().join("profile.1"))?)
+}
+
+impl CallCost {
+    fn of(profile: &str, calls: u64) -> io::Result<Self> {
+        let mut totals = profile
+            .lines()
+            .find_map(|line| line.strip_prefix("totals: "))
+            .unwrap_or_default()
+            .split(' ')
+            .map_while(|number| number.parse::<u64>().ok());
+        let (Some(instructions), Some(system_calls)) = (totals.next(), totals.next()) else {
+            return Err(io::Error::other("callgrind's profile has no totals"));
+        };
+        Ok(Self {
+            is_baseline: false,
+            instructions: instructions / calls,
+            allocations: calls_of(profile, &ALLOCATORS) / calls,
+            copies: calls_of(profile, &COPIERS) / calls,
+            system_calls: system_calls / calls,
+        })
+    }
+}
+
+/// How often the functions whose names begin with one of `names` were called.
+fn calls_of(profile: &str, names: &[&str]) -> u64 {
+    let count = |(callee, calls): (&str, &str)| {
+        let callee = callee.strip_prefix("cfn=")?;
+        names.iter().any(|name| callee.starts_with(name)).then_some(())?;
+        calls.strip_prefix("calls=")?.split(' ').next()?.parse::<u64>().ok()
+    };
+    profile.lines().zip(profile.lines().skip(1)).filter_map(count).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn profile_gives_the_counts_per_call() {
+        let profile = "fn=a\ncfn=mi_malloc_aligned\ncalls=6 10\n3 90\ncfn=b\ncalls=100 1\n4 5\n\
+            fn=b\ncfn=mi_realloc_aligned\ncalls=2 0\n1 9\ncfn=__memcpy_avx_unaligned_erms\ncalls=20 0\n1 9\n\
+            totals: 4000 12 7\n";
+        let cost =
+            CallCost { is_baseline: false, instructions: 2_000, allocations: 4, copies: 10, system_calls: 6 };
+        assert_eq!(CallCost::of(profile, 2).unwrap(), cost);
+        assert!(CallCost::of("fn=a\n", 2).is_err());
+    }
+}
