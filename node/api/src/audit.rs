@@ -75,6 +75,7 @@ impl AccessedSubscribers {
         backend: &impl ApiBackend,
     ) -> Option<Self> {
         let user = match request {
+            Request::Rank { list, .. } => return Self::of(operator, list, backend),
             Request::Sessions { user: None } => return None,
             // Only a network can single a subscriber out. Any other selection is logged like the whole list.
             Request::Select { selection } if selection.prefix.is_none() => return None,
@@ -111,6 +112,7 @@ impl Drop for AccessedSubscribers {
 /// Logs a request that concerns a subscriber or changes something.
 pub(crate) fn log_request(operator: Option<OperatorIdentity>, request: &Request) {
     let (what, who) = match request {
+        Request::Rank { list, .. } => return log_request(operator, list),
         Request::Why { who, all: false } => {
             ("asked why a subscriber is offline or has problems", who.clone())
         }

@@ -10,7 +10,6 @@ pub mod paced_bulk_disconnect;
 pub mod problem_groups;
 pub mod session_details;
 pub mod timeline;
-pub mod top_sessions;
 pub mod why_summary;
 
 use crate::{

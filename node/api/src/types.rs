@@ -64,6 +64,9 @@ pub enum Request {
     },
     /// Lists some of the online sessions. Answered by one [`Reply::Session`] per session.
     Select { selection: crate::SessionSelection },
+    /// Ranks the sessions of `list`, which is a [`Self::Sessions`], [`Self::Select`] or [`Self::Find`]. Answered by one
+    /// [`Reply::Session`] for each of the first `top`.
+    Rank { list: Box<Request>, order: crate::Order, top: usize },
     /// Searches the current sessions. Answered by one [`Reply::Session`] per match.
     Find {
         /// A full or partial user name, a calling number, an address, a network, a LAC, or the IDs of one session.

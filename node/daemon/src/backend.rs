@@ -37,12 +37,12 @@ use holdfast_monitoring::history::CallHistory;
 use holdfast_monitoring::quality::LineQualityHandle;
 use holdfast_table::messages::{SessionCommand, ShardInput, TunnelCommand};
 use holdfast_telemetry::logging::LogLevelHandle;
-use holdfast_telemetry::names;
 use holdfast_telemetry::redaction::PersonalData;
 
 use super::cluster::{drain_and_rebalance, frozen_queries};
 use super::commands::{disconnect, reload, shutdown};
 use super::queries::search::FoundSession;
+use super::queries::search_pages::Search;
 use super::queries::{
     counters, fast_path, ipsec, problems, quality, session_info, sites, status_warnings, trace, why,
 };
@@ -95,6 +95,8 @@ pub struct ProcessState {
     pub problems: problems::ProblemCache,
     /// What reloads have left to do.
     pub reloads: reload::ReloadState,
+    /// The results that clients are reading in pages.
+    pub searches: crate::queries::search_pages::RecentSearches,
     /// The copies and the audit log of lawful intercepts.
     pub intercepts: crate::InterceptState,
     /// Whether the routers have had this process's routes.
@@ -364,30 +366,31 @@ impl NodeBackend {
         after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
-        let rows = self.session_rows(user, after, limit).await?;
+        if let Some(user) = user {
+            // The result must include the effect of the operator's last command.
+            self.table_time().await;
+            return self
+                .search_page(Search { user: Some(user.to_owned()), ..Search::default() }, after, limit)
+                .await;
+        }
+        let rows = self.session_rows(after, limit).await?;
         Ok(self.page(&rows, limit, self.table_time().await))
     }
 
     pub(crate) async fn session_rows(
         &self,
-        user: Option<&str>,
         after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Vec<FoundSession>, ApiError> {
         if after.is_none() {
             self.update_counters().await;
         }
-        let (shared, user) = (self.shared.clone(), user.map(names::bytes));
-        let of_table = match user {
-            None => self.query_table(move |table| rows_after(table, after, limit)).await.ok(),
-            Some(_) => None,
-        };
-        match of_table {
-            Some(rows) => Ok(rows),
-            None => {
+        let shared = self.shared.clone();
+        match self.query_table(move |table| rows_after(table, after, limit)).await {
+            Ok(rows) => Ok(rows),
+            Err(_) => {
                 self.table_time().await;
-                why::blocking(move || Ok(page_of(list_sessions(&shared, user.as_deref()), after, limit)))
-                    .await
+                why::blocking(move || Ok(page_of(list_sessions(&shared, None), after, limit))).await
             }
         }
     }

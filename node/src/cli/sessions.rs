@@ -3,13 +3,12 @@
 use clap::Args;
 use holdfast_api::frontend::human;
 use holdfast_api::frontend::human::{dash, or_dash};
-use holdfast_api::frontend::top_sessions::{Order, TopSessionsCollector};
-use holdfast_api::{Reply, Request, SessionInfo, SessionSelection};
+use holdfast_api::{Order, Reply, Request, SessionInfo, SessionSelection};
 
 use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
-use super::{CliError, NodeArgs, name_argument, request, socket_selection};
+use super::{CliError, NodeArgs, name_argument, request};
 
 mod details;
 
@@ -46,27 +45,15 @@ pub(super) fn sessions(node: &NodeArgs, which: SessionListArgs, format: ListForm
     };
     match which.sort {
         None => request::list(node, request, printer(format), session),
-        Some(order) => print_sorted(node, request, order, which.top.unwrap_or(20), format),
+        Some(order) => {
+            let request = Request::Rank { list: request.into(), order, top: which.top.unwrap_or(20) };
+            request::list(node, request, printer(format).without_count(), session)
+        }
     }
 }
 
 pub(super) fn printer(format: ListFormat) -> ListPrinter<SessionInfo, 14> {
     ListPrinter::new(format, "session", columns(), row)
-}
-
-fn print_sorted(
-    node: &NodeArgs,
-    request: Request,
-    order: Order,
-    top: usize,
-    format: ListFormat,
-) -> Result<(), CliError> {
-    let mut ranking = TopSessionsCollector::new(order, top);
-    socket_selection::connect(node)?.request::<CliError>(request, |reply| {
-        ranking.add(session(reply).ok_or_else(request::unexpected_reply)?);
-        Ok(())
-    })?;
-    printer(format).without_count().all(&ranking.finish())
 }
 
 fn session(reply: Reply) -> Option<SessionInfo> {

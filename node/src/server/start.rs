@@ -297,6 +297,7 @@ impl RunningNode {
             reloads: Default::default(),
             was_announced: Default::default(),
             intercepts: Default::default(),
+            searches: Default::default(),
             onsets: Default::default(),
             problems: Default::default(),
             fault_injection: std::env::var_os("HOLDFAST_FAULT_INJECTION").is_some(),

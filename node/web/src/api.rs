@@ -53,7 +53,7 @@ type ApiRouter = OpenApiRouter<Arc<WebState>>;
         (name = "subscribers", description = "Sessions, calls and graphs. Every request is written to the audit log."),
         (name = "intercepts", description = "Lawful intercept orders, which have their own audit log."),
     ),
-    components(schemas(ApiError, holdfast_api::frontend::top_sessions::Order, graphs::Format))
+    components(schemas(ApiError, holdfast_api::Order, graphs::Format))
 )]
 struct OpenApiDocument;
 

@@ -26,6 +26,7 @@ enum SearchTermKind {
     Whole,
     Number,
     Address,
+    Network,
     Unnamed,
 }
 
@@ -40,7 +41,8 @@ impl SearchTermHash {
         Self::folded(SearchTermKind::Name, name, names::folded)
     }
 
-    fn whole(text: &[u8]) -> Self {
+    /// Returns the term for any of a call's texts, such as its calling number.
+    pub fn whole(text: &[u8]) -> Self {
         Self::folded(SearchTermKind::Whole, text.trim_ascii(), fold)
     }
 
@@ -52,6 +54,18 @@ impl SearchTermHash {
 
     fn address(address: Ipv4Addr) -> Self {
         Self::of(SearchTermKind::Address, &address.octets())
+    }
+
+    /// Returns the term for an address, prefix or route of a subscriber.
+    pub fn network(net: IpNet) -> Self {
+        let first = match (ipv4_host(net), net.network()) {
+            (Some(address), _) => return Self::address(address),
+            (None, IpAddr::V4(first)) => first.to_ipv6_mapped(),
+            (None, IpAddr::V6(first)) => first,
+        };
+        let mut bytes = [net.prefix_len(); 17];
+        bytes[..16].copy_from_slice(&first.octets());
+        Self::of(SearchTermKind::Network, &bytes)
     }
 
     fn folded(kind: SearchTermKind, text: &[u8], fold: fn(&[u8]) -> Vec<u8>) -> Self {
@@ -178,6 +192,10 @@ impl BlockBloomFiltersBuilder {
         self.terms.extend(call.terms());
         self.fragments.resize(BLOCK_FRAGMENT_WORDS, 0);
         add_fragments(&mut self.fragments, call);
+    }
+
+    pub fn add_term(&mut self, term: SearchTermHash) {
+        self.terms.push(term);
     }
 
     /// Builds the filters, sized for the number of distinct terms.

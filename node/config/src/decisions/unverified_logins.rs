@@ -10,17 +10,19 @@ impl Config {
     /// Why a name gets no unverified session from this profile. The caller must also check a `[[user]]` of that name.
     pub fn unverified_obstacle(&self, lac: &LacConfig, name: &[u8]) -> Option<&'static str> {
         let realm = self.login.realm_of(name).unwrap_or_default();
+        if name.is_empty() || !lac.unverified.realms.iter().any(|it| eq_folded(realm, it.as_bytes())) {
+            return Some("its realm is not in unverified_realms");
+        }
+        self.obstacle_in_listed_realm(lac, name)
+    }
+
+    pub(crate) fn obstacle_in_listed_realm(&self, lac: &LacConfig, name: &[u8]) -> Option<&'static str> {
         let is_private = |name: &[u8]| {
             self.realm_of(name).is_some_and(|realm| {
                 !realm.allows_vrf(DEFAULT_VRF) || realm.vrf.as_ref().is_some_and(|vrf| vrf != DEFAULT_VRF)
             })
         };
         Some(match () {
-            () if name.is_empty()
-                || !lac.unverified.realms.iter().any(|it| eq_folded(realm, it.as_bytes())) =>
-            {
-                "its realm is not in unverified_realms"
-            }
             () if self.forward(&lac.name, Some(name)).is_some() => "a [[forward]] switches it",
             // With `strip_realm`, the account is in the default realm.
             () if is_private(name) || is_private(&self.login.radius_name(name)) => "its realm is in a VRF",

@@ -153,7 +153,13 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
 }
 
 fn realm_warning(config: &Config, lac: &LacConfig, name: &[u8]) -> Option<String> {
-    if let Some(obstacle) = config.unverified_obstacle(lac, name) {
+    // Searching the list for each of its own entries would take quadratic time. A bare name may be in the default realm.
+    let obstacle = if name.contains(&b'@') {
+        config.obstacle_in_listed_realm(lac, name)
+    } else {
+        config.unverified_obstacle(lac, name)
+    };
+    if let Some(obstacle) = obstacle {
         return Some(format!("such a login gets no unverified session, because {obstacle}"));
     }
     (config.aaa.forward && !config.radius_groups(&lac.name, name).is_empty()).then(|| {

@@ -22,6 +22,9 @@ impl ApiBackend for NodeBackend {
             Request::Select { selection } => {
                 Answer::page(self.select(&selection, after, ITEMS_PER_PAGE).await?, Reply::Session)
             }
+            Request::Rank { list, order, top } => {
+                Answer::list(self.rank_list(&list, order, top).await?, Reply::Session)
+            }
             Request::Sites => Answer::list(self.sites().await?, Reply::Site),
             Request::Pseudowires => Answer::list(self.pseudowires().await?, Reply::Pseudowire),
             Request::Find { who } => Answer::list(self.find(&who).await?, Reply::Session),

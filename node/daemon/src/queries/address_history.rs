@@ -6,9 +6,12 @@ use std::net::IpAddr;
 use holdfast_api::support::RealmFilter;
 use holdfast_api::support::stored_vrf_name;
 use holdfast_api::{HolderReport, Tenure, UnverifiedLogin};
+use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
+use holdfast_lns::rows::ipv6;
 use holdfast_monitoring::history::{CallRecord, HistoryReader};
+use holdfast_table::forwarding::route_sync;
 use holdfast_telemetry::names;
 use ipnet::IpNet;
 
@@ -28,7 +31,7 @@ struct AddressHolderSearch {
 /// Searches the current sessions and the history, optionally of some realms only. Blocks.
 pub(crate) fn find(
     shared: &NodeHandles,
-    history: &HistoryReader,
+    history: &mut HistoryReader,
     (address, vrf): (IpAddr, Option<String>),
     at_unix_s: u64,
     realms: Option<RealmFilter>,
@@ -36,8 +39,11 @@ pub(crate) fn find(
     let is_visible = |call: &CallRecord| realms.as_ref().is_none_or(|it| it.includes(&call.user, &call.site));
     let is_in_vrf = |call: &CallRecord| vrf.as_deref().is_none_or(|vrf| stored_vrf_name(vrf) == call.vrf);
     let (published, now) = (shared.table.published(), clock::unix());
-    let mut search = AddressHolderSearch::new(address.to_canonical(), at_unix_s, now.as_secs());
-    for (ids @ (tunnel, _), row) in shared.directory.select(usize::MAX, |_, facts| facts.row.is_open()) {
+    let address = address.to_canonical();
+    let mut search = AddressHolderSearch::new(address, at_unix_s, now.as_secs());
+    for (ids @ (tunnel, _), row) in
+        shared.directory.select(usize::MAX, |_, facts| may_have(&facts.row, address))
+    {
         let row = shared.config.load().login.routed(&row);
         let mut record = CallRecord::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;
@@ -48,15 +54,22 @@ pub(crate) fn find(
             search.add(&record, true);
         }
     }
-    history.each(|record| {
-        if is_visible(record) {
-            search.report.since_unix_s = Some(record.over_ms / 1_000);
-            if is_in_vrf(record) {
-                search.add(record, false);
-            }
+    search.report.since_unix_s = history.since_ms()?.map(|ms| ms / 1_000);
+    history.of_address(address, |record| {
+        if is_visible(record) && is_in_vrf(record) {
+            search.add(record, false);
         }
     })?;
     Ok(search.report)
+}
+
+/// Saves building a record of every session.
+fn may_have(row: &SessionRow, address: IpAddr) -> bool {
+    let prefixes = ipv6::prefixes(&row.grant).map(|(_, net)| IpNet::V6(net));
+    let mut networks = prefixes.chain(route_sync::framed_routes(row));
+    row.is_open()
+        && (row.grant.ipv4_address().is_some_and(|own| own == address)
+            || networks.any(|net| net.contains(&address)))
 }
 
 impl AddressHolderSearch {

@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use holdfast_api::frontend::top_sessions::{Order, TopSessionsCollector};
+use holdfast_api::Order;
 use holdfast_api::support::{RealmFilter, disconnect_reasons};
 use holdfast_api::{
     ApiError, Diagnosis, ErrorCode, HolderReport, Page, SessionInfo, TunnelOrSessionId, WhyReport,
@@ -17,10 +17,9 @@ use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_telemetry::names;
 
 use super::call_events::CallNotification;
-use super::search::FoundSession;
+use super::search_pages::Search;
 use super::why;
 use crate::NodeBackend;
-use crate::backend::page_of;
 
 /// The reasons whose detail may describe another subscriber's session, or the use of a shared pool.
 const REASONS_ABOUT_OTHERS: [Why; 2] = [Why::AddressInUse, Why::NoFreeAddress];
@@ -53,18 +52,16 @@ impl RealmView {
         after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
-        let build = move |node: &NodeBackend, found: Vec<FoundSession>| {
-            let Some(order) = order else {
-                let published = node.shared.table.published();
-                let now = (published.table_ms(), published.elapsed_ms());
-                return node.page(&page_of(found, after, limit), limit, now);
-            };
-            let mut ranking = TopSessionsCollector::new(order, limit);
-            let all = found.iter().map(why::session_info_builder(&node.shared, &node.process));
-            all.for_each(|info| ranking.add(info));
-            Page { items: ranking.finish(), after: None }
+        let realms = Some(self.realms.clone());
+        let page = match order {
+            None => {
+                let search = Search { find: find.map(str::to_owned), user: user.map(str::to_owned), realms };
+                self.backend.search_page(search, after, limit).await?
+            }
+            Some(order) => {
+                Page { items: self.backend.rank(find, user, realms, order, limit).await?, after: None }
+            }
         };
-        let page = self.backend.with_sessions(find, user, Some(self.realms.clone()), build).await?;
         Ok(Page { items: self.all_redacted(page.items), after: page.after })
     }
 

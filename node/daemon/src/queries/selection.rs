@@ -32,13 +32,23 @@ impl NodeBackend {
     pub async fn select(
         &self,
         selection: &SessionSelection,
-        mut after: Option<TunnelOrSessionId>,
+        after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
+        let found = self.selected_rows(selection, after, limit).await?;
+        Ok(self.page(&found, limit, self.table_time().await))
+    }
+
+    pub(super) async fn selected_rows(
+        &self,
+        selection: &SessionSelection,
+        mut after: Option<TunnelOrSessionId>,
+        limit: usize,
+    ) -> Result<Vec<FoundSession>, ApiError> {
         let (selector, mut found) =
             (Arc::new(Selector::new(selection, self.shared.config.load_full())?), Vec::new());
         while found.len() < limit {
-            let mut rows = self.session_rows(None, after, ROWS_PER_STEP).await?;
+            let mut rows = self.session_rows(after, ROWS_PER_STEP).await?;
             let last = rows
                 .get(ROWS_PER_STEP - 1)
                 .map(|((tunnel, session), _)| TunnelOrSessionId::Session(*tunnel, *session));
@@ -54,7 +64,7 @@ impl NodeBackend {
             }
         }
         found.truncate(limit);
-        Ok(self.page(&found, limit, self.table_time().await))
+        Ok(found)
     }
 }
 

@@ -4,7 +4,6 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use holdfast_api::frontend::top_sessions::TopSessionsCollector;
 use holdfast_api::support::RealmFilter;
 use holdfast_api::{
     ApiError, Condition, ErrorCode, LacInfo, Page, SessionInfo, TunnelOrSessionId, WhyReport,
@@ -14,9 +13,10 @@ use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::names;
 
 use super::search::FoundSession;
+use super::search_pages::Search;
 use super::{diagnosis, realm_view, search, status_warnings, why};
 use crate::NodeBackend;
-use crate::backend::{list_sessions, page_of};
+use crate::backend::list_sessions;
 use crate::cluster::member_rpc::MemberRpc;
 
 /// The console's search stops counting at this many matches, and reports "at least".
@@ -102,27 +102,7 @@ impl NodeBackend {
         after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
-        self.with_sessions(Some(query), None, None, move |node, found| {
-            let published = node.shared.table.published();
-            node.page(&page_of(found, after, limit), limit, (published.table_ms(), published.elapsed_ms()))
-        })
-        .await
-    }
-
-    /// Ranks the sessions that match the search text `query`, and returns the top ones. Without `query`, it ranks
-    /// the sessions of `user`, and without either, all sessions.
-    pub async fn rank(
-        &self,
-        query: Option<&str>,
-        user: Option<&str>,
-        mut ranking: TopSessionsCollector,
-    ) -> Result<Vec<SessionInfo>, ApiError> {
-        self.with_sessions(query, user, None, move |node, found| {
-            let all = found.iter().map(why::session_info_builder(&node.shared, &node.process));
-            all.for_each(|info| ranking.add(info));
-            ranking.finish()
-        })
-        .await
+        self.search_page(Search { find: Some(query.to_owned()), ..Search::default() }, after, limit).await
     }
 
     /// Selects sessions and does `work` with them, on a thread that may block.

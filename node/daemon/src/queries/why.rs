@@ -108,9 +108,9 @@ pub(crate) async fn holder(
         let text = "that time is in the future; check the date and the time zone";
         return Err(ApiError::new(ErrorCode::BadRequest, text));
     }
-    let (shared, history) = (shared.clone(), process.history.reader().await);
+    let (shared, mut history) = (shared.clone(), process.history.reader().await);
     blocking(move || {
-        super::address_history::find(&shared, &history, address, at_unix_s, realms).map_err(unreadable)
+        super::address_history::find(&shared, &mut history, address, at_unix_s, realms).map_err(unreadable)
     })
     .await
 }

@@ -8,18 +8,20 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::mem::take;
+use std::net::IpAddr;
 use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use holdfast_api::support::{BlockBloomFilters, BlockBloomFiltersBuilder, RecordPrefilter};
+use holdfast_api::support::{BlockBloomFilters, BlockBloomFiltersBuilder, RecordPrefilter, SearchTermHash};
+use ipnet::IpNet;
 use prost::Message;
 use prost::bytes::Bytes;
 
 use super::CallRecord;
 use super::disk::{self, FILE_MAGIC, RECORD_HEADER_BYTES};
 
-/// The memory limit for search terms, which take about 12 % of the size of the files. Above the limit, the
+/// The memory limit for search terms, which take about an eighth of the size of the files. Above the limit, the
 /// oldest files have no terms, and every search reads them.
 pub(crate) const TERMS_BYTES_MAX: usize = 128 << 20;
 /// The target size of a block. A block ends with the record that reaches this size.
@@ -34,6 +36,8 @@ pub(crate) struct IndexedRecordBlock {
     pub terms: BlockBloomFilters,
     /// Whether the block contains a rejected tunnel. See [`CallRecord::is_lac_turned_away`].
     pub has_turned_away: bool,
+    /// The distinct lengths of the subscribers' networks, of both families.
+    prefix_lengths: Vec<u8>,
     bytes: Range<u64>,
 }
 
@@ -60,10 +64,6 @@ struct IndexedFile {
 impl HistoryBlockIndex {
     pub(super) fn new(dir: PathBuf) -> Self {
         Self { dir, files: BTreeMap::new(), terms_bytes_max: TERMS_BYTES_MAX }
-    }
-
-    pub(super) fn directory(&self) -> &Path {
-        &self.dir
     }
 
     /// Returns the memory that the search terms use, and whether any block has no terms because of the limit.
@@ -170,8 +170,7 @@ impl IndexedFile {
             block.bytes.end += frame.len() as u64;
             record.clear();
             if record.merge(tail.slice_ref(&frame[RECORD_HEADER_BYTES..])).is_ok() {
-                block.add(&record);
-                terms.add(&record.identity());
+                block.add(&record, &mut terms);
             }
         }
         self.push(block, terms);
@@ -191,11 +190,25 @@ impl IndexedRecordBlock {
             newest_ms: 0,
             terms: BlockBloomFilters::default(),
             has_turned_away: false,
+            prefix_lengths: Vec::new(),
             bytes: start..start,
         }
     }
 
-    fn add(&mut self, record: &CallRecord) {
+    /// Whether a subscriber in this block may have had a network that contains the address.
+    pub(super) fn may_contain_address(&self, address: IpAddr) -> bool {
+        let mut networks = self.prefix_lengths.iter().filter_map(|length| IpNet::new(address, *length).ok());
+        networks.any(|net| self.terms.may_contain(&[SearchTermHash::network(net)]))
+    }
+
+    fn add(&mut self, record: &CallRecord, terms: &mut BlockBloomFiltersBuilder) {
+        terms.add(&record.identity());
+        for net in record.networks() {
+            terms.add_term(SearchTermHash::network(net));
+            if !self.prefix_lengths.contains(&net.prefix_len()) {
+                self.prefix_lengths.push(net.prefix_len());
+            }
+        }
         self.oldest_ms = self.oldest_ms.min(record.over_ms);
         self.newest_ms = self.newest_ms.max(record.over_ms);
         self.has_turned_away |= record.is_lac_turned_away();

@@ -4,8 +4,8 @@ mod outages_and_refused_lacs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::IpAddr;
 use std::ops::ControlFlow::{Break, Continue};
-use std::path::Path;
 
 use holdfast_api::support::{
     MatchQuality, RecordPrefilter, SearchTermHash, SubscriberKey, SubscriberQuery, disconnect_reasons,
@@ -13,8 +13,8 @@ use holdfast_api::support::{
 };
 use tokio::sync::OwnedMutexGuard;
 
+use super::CallRecord;
 use super::index::{HistoryBlockIndex, IndexedRecordBlock};
-use super::{CallRecord, disk};
 
 /// A search ends when it has found more subscribers than this.
 const SUBSCRIBERS_MAX: usize = 10_000;
@@ -117,39 +117,81 @@ impl HistoryReader {
         Ok(of_blocks.into_iter().chain(of_records).filter(|time| kept.contains(time)).min())
     }
 
-    /// Calls `take` with every call, the newest first.
-    pub fn each(&self, mut take: impl FnMut(&CallRecord)) -> io::Result<()> {
-        disk::newest_first(self.index.directory(), |record| {
-            if record.over_ms >= self.kept_from_ms {
-                take(record);
-            }
-        })
+    /// Calls `take` with every call that had this address in one of its networks, the newest first.
+    pub fn of_address(&mut self, address: IpAddr, mut take: impl FnMut(&CallRecord)) -> io::Result<()> {
+        self.each(
+            |block| block.may_contain_address(address),
+            |record| {
+                if record.networks().any(|net| net.contains(&address)) {
+                    take(record);
+                }
+            },
+        )
     }
 
     /// All calls of a user, the newest first.
-    pub fn of_user(&self, user: &[u8]) -> io::Result<Vec<CallRecord>> {
-        let (is_of_user, mut records) = (of_user(self.index.directory(), user)?, Vec::new());
-        self.each(|record| records.extend(is_of_user(record).then(|| record.clone())))?;
+    pub fn of_user(&mut self, user: &[u8]) -> io::Result<Vec<CallRecord>> {
+        let (mut calls, mut terms, mut records) =
+            (UserCalls::new(user), vec![SearchTermHash::name(user)], Vec::new());
+        let learn = |record: &CallRecord| {
+            calls.learn(record);
+            Continue(())
+        };
+        self.index.read(|block| block.terms.may_contain(&terms), RecordPrefilter::default(), learn)?;
+        terms.extend(
+            calls.lines.iter().flatten().filter(|id| !id.is_empty()).map(|id| SearchTermHash::whole(id)),
+        );
+        self.each(
+            |block| block.terms.may_contain(&terms),
+            |record| records.extend(calls.includes(record).then(|| record.clone())),
+        )?;
         Ok(records)
+    }
+
+    /// Calls `take` with the calls in the wanted blocks that have not expired.
+    fn each(
+        &mut self,
+        is_wanted: impl FnMut(&IndexedRecordBlock) -> bool,
+        mut take: impl FnMut(&CallRecord),
+    ) -> io::Result<()> {
+        self.index.read(is_wanted, RecordPrefilter::default(), |record| {
+            if record.over_ms >= self.kept_from_ms {
+                take(record);
+            }
+            Continue(())
+        })
     }
 }
 
-/// Returns a predicate for the calls of a user: those with the user's name, and those without a name from the
-/// user's access lines.
-pub(super) fn of_user(dir: &Path, user: &[u8]) -> io::Result<impl Fn(&CallRecord) -> bool + use<>> {
-    let user = user.to_vec();
-    let (mut numbers, mut lines) = (BTreeSet::new(), BTreeSet::new());
-    disk::newest_first(dir, |record| {
-        if is_same_user(&user, &record.user) && record.line().is_known() {
-            numbers.insert(record.calling_number.clone());
-            lines.insert(record.line().key());
+/// Recognizes the calls of a user: those with the user's name, and those without a name from the user's access lines.
+pub(super) struct UserCalls<'a> {
+    user: &'a [u8],
+    /// The calling number, circuit ID and remote ID of each line.
+    lines: BTreeSet<[Vec<u8>; 3]>,
+}
+
+impl<'a> UserCalls<'a> {
+    pub(super) fn new(user: &'a [u8]) -> Self {
+        Self { user, lines: BTreeSet::new() }
+    }
+
+    /// Must have seen all calls with the user's name before [`Self::includes`] is asked.
+    pub(super) fn learn(&mut self, record: &CallRecord) {
+        if is_same_user(self.user, &record.user) && record.line().is_known() {
+            self.lines.insert(record.line().all().map(<[u8]>::to_vec));
         }
-    })?;
-    Ok(move |record: &CallRecord| match (&record.user[..], &record.calling_number[..]) {
-        ([], []) => lines.contains(&record.line().key()),
-        ([], number) => numbers.contains(number),
-        (name, _) => is_same_user(&user, name),
-    })
+    }
+
+    pub(super) fn includes(&self, record: &CallRecord) -> bool {
+        match (&record.user[..], &record.calling_number[..]) {
+            ([], []) => self.lines.contains(&record.line().all().map(<[u8]>::to_vec)),
+            ([], number) => {
+                let mut from_number = self.lines.range([number.to_vec(), Vec::new(), Vec::new()]..);
+                from_number.next().is_some_and(|[known, ..]| known == number)
+            }
+            (name, _) => is_same_user(self.user, name),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -244,6 +286,51 @@ mod tests {
         }
         let expired = reader.matching(&"user5".parse().expect("a text"), MatchQuality::Name, 1);
         assert_eq!(expired.expect("readable"), MatchingCalls::default());
+    }
+
+    /// Enough for many blocks, so that a call is found only if the index has it.
+    fn among_others(calls: &[CallRecord]) -> (tempfile::TempDir, HistoryReader) {
+        let others =
+            |from: u64| (from..from + 3_000).map(|number| call(number, &format!("user{number}"), "9"));
+        reader(&Vec::from_iter(
+            calls.iter().zip(0..).flat_map(|(it, at)| others(at * 3_000).chain([it.clone()])),
+        ))
+    }
+
+    #[test]
+    fn address_is_found_in_every_kind_of_network() {
+        let prefix =
+            |third: u8, length: u8| [&[0x20, 1, 0xd, 0xb8, 0, third][..], &[0; 10], &[length]].concat();
+        let calls = [
+            CallRecord { address: vec![192, 0, 2, 9], ..call(1, "host", "") },
+            CallRecord { routes: vec![vec![192, 0, 2, 8, 29]], ..call(2, "route", "") },
+            CallRecord { link_prefix: prefix(1, 64), ..call(3, "link", "") },
+            CallRecord { delegated_prefix: prefix(2, 48), routes: vec![prefix(3, 56)], ..call(4, "lan", "") },
+        ];
+        let (_dir, mut reader) = among_others(&calls);
+        for (address, holders) in [
+            ("192.0.2.9", &[1, 0][..]),
+            ("192.0.2.15", &[1]),
+            ("192.0.2.16", &[]),
+            ("2001:db8:1::7", &[2]),
+            ("2001:db8:2:ffff::", &[3]),
+            ("2001:db8:3:ff::1", &[3]),
+            ("2001:db8:3:100::", &[]),
+        ] {
+            let mut found = Vec::new();
+            reader.of_address(address.parse().unwrap(), |it| found.push(it.clone())).unwrap();
+            assert!(found.iter().eq(holders.iter().map(|at| &calls[*at])), "{address}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn calls_of_a_user_include_the_unnamed_ones_of_the_same_lines() {
+        let on_port = |call: CallRecord| CallRecord { circuit_id: b"port 7".to_vec(), ..call };
+        let own =
+            [call(1, "", "1"), call(2, "Äda", "1"), on_port(call(3, "äDA", "")), on_port(call(4, "", ""))];
+        let foreign = [call(5, "", "2"), call(6, "ben", "1"), call(7, "", ""), on_port(call(8, "", "3"))];
+        let (_dir, mut reader) = among_others(&[own.clone(), foreign].concat());
+        assert!(reader.of_user("äda".as_bytes()).unwrap().iter().eq(own.iter().rev()));
     }
 
     #[test]

@@ -30,7 +30,7 @@ use tokio::sync::mpsc::Receiver;
 use super::disk::{HistoryFiles, PRUNE_INTERVAL, Retention};
 use super::index::{HistoryBlockIndex, TERMS_BYTES_MAX};
 use super::outages::OutageMonitor;
-use super::search::{HistoryReader, of_user};
+use super::search::{HistoryReader, UserCalls};
 use super::table_erasure::CompactionScheduler;
 use super::{CallOrder, CallRecord, disk, offline_log, refusal_deduplication, table_backup_search};
 use crate::quality::LineQualityHandle;
@@ -367,7 +367,7 @@ impl HistoryWriter {
         }
     }
 
-    /// Deletes a user's calls (see [`of_user`]) and line measurements, erases the name from the timeline, and
+    /// Deletes a user's calls (see [`UserCalls`]) and line measurements, erases the name from the timeline, and
     /// starts to erase it from the session table's files. Returns the number of calls.
     fn forget(&mut self, user: &[u8]) -> Result<u64, String> {
         let data_dir = self.common.config.load().node.data_dir.clone();
@@ -406,9 +406,10 @@ impl HistoryWriter {
     }
 
     fn delete_calls(&mut self, user: &[u8]) -> io::Result<u64> {
-        let is_of_user = of_user(&self.dir, user)?;
+        let mut calls = UserCalls::new(user);
+        disk::newest_first(&self.dir, |record| calls.learn(record))?;
         self.disk()?.retain(|record| {
-            let keep = !is_of_user(record);
+            let keep = !calls.includes(record);
             if keep && names_as_holder(record, user) {
                 record.detail.clear();
             }

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::http::Uri;
-use holdfast_api::frontend::top_sessions::{Order, TopSessionsCollector};
+use holdfast_api::Order;
 use holdfast_api::{
     EthernetInfo, LacInfo, Page, SessionInfo, SessionSelection, SiteInfo, TunnelInfo, TunnelOrSessionId,
     WorstLine,
@@ -93,10 +93,9 @@ async fn sessions(
         (Some(view), who, order) => view.sessions(who.as_deref(), user, order, query.after, limit).await?,
         (None, None, None) => backend.sessions(user, query.after, limit).await?,
         (None, Some(who), None) => backend.find_page(who, query.after, limit).await?,
-        (None, who, Some(order)) => Page {
-            items: backend.rank(who.as_deref(), user, TopSessionsCollector::new(order, limit)).await?,
-            after: None,
-        },
+        (None, who, Some(order)) => {
+            Page { items: backend.rank(who.as_deref(), user, None, order, limit).await?, after: None }
+        }
     };
     // A program that polls the whole list in large pages would flood the log.
     if user.is_some() || query.find.is_some() || page.items.len() <= LIMIT_DEFAULT {

@@ -24,7 +24,7 @@ pub(crate) async fn export(
 ) -> Result<WhyReport, ApiError> {
     let user = names::bytes(user);
     let (series, series_more) = crate::queries::quality::export(&process.quality, &user).await;
-    let (shared, history, process) = (shared.clone(), process.history.reader().await, process.clone());
+    let (shared, mut history, process) = (shared.clone(), process.history.reader().await, process.clone());
     blocking(move || {
         let name = user.as_slice();
         let found = of_user(&shared, name, COUNTED);
