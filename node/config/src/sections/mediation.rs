@@ -95,8 +95,11 @@ mod tests {
 
     #[test]
     fn reseller_can_order_nothing() {
-        let server =
-            |more: &str| format!("[[radius]]\naddress = '10.0.0.5'\nsecret = 's'\ngroup = 'shop'\n{more}\n");
+        let server = |more: &str| {
+            format!(
+                "[aaa]\nradius = []\n[[radius]]\naddress = '10.0.0.5'\nsecret = 's'\ngroup = 'shop'\n{more}\n"
+            )
+        };
         let error = test_config::parse(&server("intercept = true")).unwrap_err().to_string();
         assert!(error.contains("a reseller's server cannot order"), "{error}");
         let config = test_config::with(&server(

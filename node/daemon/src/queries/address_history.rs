@@ -54,7 +54,7 @@ pub(crate) fn find(
             search.add(&record, true);
         }
     }
-    search.report.since_unix_s = history.since_ms()?.map(|ms| ms / 1_000);
+    search.report.since_unix_s = history.since_ms(is_visible)?.map(|ms| ms / 1_000);
     history.of_address(address, |record| {
         if is_visible(record) && is_in_vrf(record) {
             search.add(record, false);

@@ -199,7 +199,7 @@ fn search_locally(
         service: process.service(shared),
         outages: process.history.outages().outages_of(&past.records),
         together: together.unwrap_or_default(),
-        since_unix_s: history.since_ms()?.map(|since| since / 1_000),
+        since_unix_s: history.since_ms(|_| true)?.map(|since| since / 1_000),
         turned_away: turned_away.map(past_call).collect(),
         ..WhyReport::default()
     })

@@ -103,18 +103,29 @@ impl HistoryReader {
         Ok(later)
     }
 
-    /// The time of the oldest call.
-    pub fn since_ms(&mut self) -> io::Result<Option<u64>> {
-        let (kept, mut of_blocks, mut of_records) = (self.kept_from_ms..u64::MAX, Vec::new(), Vec::new());
-        let is_partly_expired = |block: &IndexedRecordBlock| {
-            of_blocks.push(block.oldest_ms);
-            !kept.contains(&block.oldest_ms) && kept.contains(&block.newest_ms)
+    /// The time of the oldest call that the asker may see. Reads from the oldest block on, in steps that double.
+    pub fn since_ms(&mut self, is_visible: impl Fn(&CallRecord) -> bool) -> io::Result<Option<u64>> {
+        let (kept_from_ms, mut starts) = (self.kept_from_ms, Vec::new());
+        let note = |block: &IndexedRecordBlock| {
+            starts.extend((block.newest_ms >= kept_from_ms).then_some(block.oldest_ms));
+            false
         };
-        self.index.read(is_partly_expired, RecordPrefilter::default(), |record| {
-            of_records.push(record.over_ms);
-            Continue(())
-        })?;
-        Ok(of_blocks.into_iter().chain(of_records).filter(|time| kept.contains(time)).min())
+        self.each(note, |_| ())?;
+        starts.sort_unstable();
+        let (mut done, mut since) = (0, None);
+        while since.is_none() && done < starts.len() {
+            let end = starts.len().min(2 * done + 1);
+            self.each(
+                |block| (starts[done]..=starts[end - 1]).contains(&block.oldest_ms),
+                |record| {
+                    if since.is_none_or(|since| record.over_ms < since) && is_visible(record) {
+                        since = Some(record.over_ms);
+                    }
+                },
+            )?;
+            done = end;
+        }
+        Ok(since)
     }
 
     /// Calls `take` with every call that had this address in one of its networks, the newest first.
@@ -279,7 +290,10 @@ mod tests {
         (calls[100].why, calls[19_000].why) = (Why::LacSecret.into(), Why::LacUnknown.into());
         let (_dir, mut reader) = reader(&calls);
         (reader.now_ms, reader.kept_from_ms) = (20_000_000, 5_500);
-        assert_eq!(reader.since_ms().expect("readable"), Some(6_000));
+        assert_eq!(reader.since_ms(|_| true).expect("readable"), Some(6_000));
+        let is_refused = |call: &CallRecord| call.why() == Why::LacUnknown;
+        assert_eq!(reader.since_ms(is_refused).expect("readable"), Some(calls[19_000].over_ms));
+        assert_eq!(reader.since_ms(|_| false).expect("readable"), None);
         assert_eq!(reader.turned_away().expect("readable"), [calls[19_000].clone()]);
         for call in calls[1_000..4_000].iter().step_by(100) {
             assert_eq!(reader.together(call).expect("readable"), 121);
