@@ -237,7 +237,7 @@ fn manual_and_helm_chart_state_the_current_version() {
     let read = |path: &str| fs::read_to_string(workspace().join(path)).expect("a file of the workspace");
     let chart = read("helm/Chart.yaml");
     assert!(chart.contains(&format!("\nversion: {VERSION}\nappVersion: \"{VERSION}\"\n")));
-    assert!(read("docs/upgrade.md").contains(&format!(" to {VERSION}\n")));
+    assert!(read("CHANGELOG.md").contains(&format!("\n## {VERSION}\n")));
 
     let pages = pages();
     let words = pages.iter().flat_map(|page| page.text.split_whitespace());
