@@ -36,7 +36,7 @@ impl TableFailure {
             true => restart.into(),
             false => format!(
                 "{restart}. If there is no such release and every node has failed in the same way, stop one \
-                 node and run \"holdfast cluster recover{options}\" there"
+                 node and run \"holdfast cluster recover{options} --config FILE\" there"
             ),
         }
     }

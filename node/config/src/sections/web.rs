@@ -215,10 +215,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
             reader.mistake(&key, text);
         }
         if http.clone().any(|other| other == address) {
-            reader.mistake(
-                &key,
-                format!("[http] already listens on {address}; use another port, such as {PORT}"),
-            );
+            reader.mistake(&key, format!("[http] already listens on {address}; use another port"));
         }
     }
 }

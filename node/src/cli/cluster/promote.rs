@@ -32,7 +32,8 @@ pub(crate) fn promote(args: &PromoteArgs) -> Result<(), CliError> {
     send_command(&args.node, ClusterOperation::Promote { force: args.force }).map_err(|error| match error {
         CliError::Client(ClientError::NoDaemon(_)) => {
             output::print_stderr(
-                "holdfast: promote needs a running node; for a stopped one, use \"holdfast cluster recover\"",
+                "holdfast: promote needs a running node; for a stopped one, use \
+                 \"holdfast cluster recover --config FILE\"",
             );
             error
         }

@@ -261,8 +261,8 @@ impl RecoveryPlan {
              - These members are removed: {}. Their current data becomes obsolete.\n\
              - Changes that they committed without this node are lost. This node's log ends at entry \
              {index} of term {term}.\n  \
-             If another node still has its data, run \"holdfast cluster recover\" there first and \
-             compare:\n  \
+             If another node still has its data, run \"holdfast cluster recover --config FILE\" there \
+             first and compare:\n  \
              recover the node with the highest term or, if the terms are equal, with the highest entry.\n\
              - Recover one node only.\n\
              - For {}, released addresses go only to their last user.",
