@@ -68,7 +68,7 @@ pub(crate) use sections::node_tun_log_api::{ApiConfig, LogConfig, NodeConfig};
 pub use sections::node_tun_log_api::{FILE as STANDARD_FILE, SOCKET as STANDARD_SOCKET, TunConfig, TunMode};
 pub use sections::policy::{PolicyConfig, is_valid_rate};
 pub use sections::pool::PoolConfig;
-pub use sections::ppp::{AddressConflict, AuthMethod, PppConfig};
+pub use sections::ppp::{AddressConflict, AuthMethod, PPP_MTU_MIN, PppConfig};
 pub(crate) use sections::protect::ProtectConfig;
 pub use sections::pseudowire::{PSEUDOWIRES_MAX, PseudowireConfig, Signalling};
 pub use sections::quality::QualityConfig;

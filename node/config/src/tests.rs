@@ -46,6 +46,18 @@ fn base_configuration_is_valid() {
 }
 
 #[test]
+fn number_without_a_unit_is_offered_only_the_units_that_are_in_range() {
+    let errors =
+        parse(&format!("{BASE}[l2tp]\nfirst_retransmit = 500\nretransmit_cap = 100\nsetup_timeout = 60\n"));
+    let expected = [
+        "h.toml:10: l2tp.first_retransmit: needs a unit: \"500ms\"",
+        "h.toml:11: l2tp.retransmit_cap: needs a unit, and must be from 1s to 1m",
+        "h.toml:12: l2tp.setup_timeout: needs a unit: \"60s\"",
+    ];
+    assert_eq!(errors.unwrap_err(), expected);
+}
+
+#[test]
 fn all_errors_are_reported_with_line_and_key() {
     assert_errors(
         "nmae = \"x\"\nid = \"7\"\nlisten = [\"0.0.0.0:1701\", \"1.2.3\", \"192.0.2.1\"]\n\

@@ -294,12 +294,23 @@ impl<'r> Section<'r> {
         key: &'static str,
         range: RangeInclusive<Duration>,
     ) -> Option<Duration> {
-        let value = self.optional(key)?;
-        if range.contains(&value) {
-            return Some(value);
-        }
-        let [value, low, high] = [value, *range.start(), *range.end()].map(duration::format);
-        self.add_error(key, format!("{value} is out of range: {low} to {high}"));
+        let limits = || [*range.start(), *range.end()].map(duration::format).join(" to ");
+        let value = self.take(key)?;
+        let error = match value.kind {
+            ValueKind::I64(number) => {
+                let fits = |text: &String| duration::parse(text).is_ok_and(|value| range.contains(&value));
+                let offers = ["s", "ms"].map(|unit| format!("{number}{unit}")).into_iter().filter(fits);
+                match Vec::from_iter(offers.map(|text| format!("\"{text}\""))).join(" or ") {
+                    none if none.is_empty() => format!("needs a unit, and must be from {}", limits()),
+                    offers => format!("needs a unit: {offers}"),
+                }
+            }
+            _ => match self.convert(&self.path_of(key), value)? {
+                value if range.contains(&value) => return Some(value),
+                value => format!("{} is out of range: {}", duration::format(value), limits()),
+            },
+        };
+        self.add_error(key, error);
         None
     }
 
@@ -417,7 +428,6 @@ impl Scalar for Duration {
     fn from_raw(raw: &RawValue) -> Result<Self, String> {
         match &raw.kind {
             ValueKind::String(text) => duration::parse(text),
-            ValueKind::I64(value) => Err(format!("needs a unit: \"{value}s\" or \"{value}ms\"")),
             other => Err(format!("must be a duration such as \"60s\", not {}", kind_name(other))),
         }
     }

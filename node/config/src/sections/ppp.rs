@@ -10,6 +10,9 @@ use crate::values::duration::{HOUR, MINUTE, SECOND};
 /// The most IPv6 DNS servers that fit into a Router Advertisement or a DHCPv6 reply.
 const DNS6_MAX: usize = 8;
 
+/// The lowest value of `[ppp] mtu`.
+pub const PPP_MTU_MIN: u16 = 576;
+
 section! {
     /// `[ppp]`: the options and timers of PPP with subscribers.
     pub struct PppConfig {
@@ -19,7 +22,7 @@ section! {
         mru: u16 = number(576..=9000).default(1492).public(),
         /// The largest packet that Holdfast sends to a subscriber, in bytes. The subscriber's MRU or a lower
         /// [path MTU to the LAC](requirements.md#packet-sizes) reduces it.
-        mtu: u16 = number(576..=9000).default(1492).public(),
+        mtu: u16 = number(PPP_MTU_MIN..=9000).default(1492).public(),
         /// Authentication methods, in the order in which Holdfast offers them. `chap-md5`: CHAP with MD5 (RFC
         /// 1994). `ms-chap-v2`: MS-CHAPv2 (RFC 2759). `pap`: PAP (RFC 1334).
         auth: Vec<AuthMethod> = list().default("chap-md5, ms-chap-v2, pap")

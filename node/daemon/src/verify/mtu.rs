@@ -12,8 +12,6 @@ use holdfast_io::size_probe::{self, Confirmed, PROBE_PORT};
 
 /// The most addresses that are probed, each from a thread.
 const TARGETS_MAX: usize = 16;
-/// The lowest value of `[ppp] mtu`.
-const PPP_MTU_MIN: u16 = 576;
 
 pub(super) fn check(config: &Config) -> Vec<VerifiedItem> {
     let allowed = config.lacs.iter().filter(|lac| lac.allowed);
@@ -70,7 +68,7 @@ fn probe(inner: u16, (to, path_mtu, is_router): (IpAddr, u16, bool)) -> Verified
                  right one, raise its MTU from {mtu} to {size}"
             ),
         ),
-        Ok(mtu) if mtu < size && inner_mtu::inner_mtu(mtu, overhead) < PPP_MTU_MIN => Failed
+        Ok(mtu) if mtu < size && inner_mtu::inner_mtu(mtu, overhead) < holdfast_config::PPP_MTU_MIN => Failed
             .of("mtu", format!("the path to {name} carries {mtu} bytes; raise its MTU to {size}{of_core}")),
         Ok(mtu) if mtu < size => Failed.of(
             "mtu",

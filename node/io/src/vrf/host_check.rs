@@ -151,7 +151,7 @@ impl HostState {
             )),
             Some((None, _)) => Some(format!("{device} is not a VRF device; correct [[vrf]] device")),
             Some((Some(other), _)) if other != *table => Some(format!(
-                "the VRF device {device} has table {other}, not {table}; create it again, or restart with [[vrf]] table = {other}"
+                "the VRF device {device} has table {other}, not {table}; create it again, or change [[vrf]] table and restart"
             )),
             Some((_, false)) => {
                 Some(format!("the VRF device {device} is down; run: ip link set dev {device} up"))

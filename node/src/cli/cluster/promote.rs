@@ -29,16 +29,18 @@ pub(crate) struct PromoteArgs {
 
 /// Promotes the node, and waits until it owns all tunnel groups.
 pub(crate) fn promote(args: &PromoteArgs) -> Result<(), CliError> {
-    send_command(&args.node, ClusterOperation::Promote { force: args.force }).map_err(|error| match error {
-        CliError::Client(ClientError::NoDaemon(_)) => {
-            output::print_stderr(
-                "holdfast: promote needs a running node; for a stopped one, use \
+    send_command(&args.node, ClusterOperation::Promote { force: args.force }).map_err(
+        |error| match error {
+            CliError::Client(ClientError::NoDaemon(_)) => {
+                output::print_stderr(
+                    "holdfast: promote needs a running node; for a stopped one, use \
                  \"holdfast cluster recover --config FILE\"",
-            );
-            error
-        }
-        error => error,
-    })?;
+                );
+                error
+            }
+            error => error,
+        },
+    )?;
     let deadline = Instant::now() + RESTART_TIMEOUT;
     while Instant::now() < deadline {
         sleep(POLL_INTERVAL);
