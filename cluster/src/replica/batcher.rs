@@ -8,9 +8,10 @@
 //! acknowledge or send a message such as a HELLO, and accounting progress. They then do not wait behind a
 //! storm of calls or disconnects.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
 use prost::Message;
+use rustc_hash::FxHashMap;
 
 use crate::commands::command::Kind;
 use crate::commands::{ChangeTunnel, Command};
@@ -45,7 +46,7 @@ pub(super) struct CommandQueue<T> {
     octets: usize,
     weight: usize,
     /// The queued tunnel changes, each with whether it is in the urgent part of the queue ([`Self::ahead`]).
-    changes: HashMap<ResubmissionKey, bool>,
+    changes: FxHashMap<ResubmissionKey, bool>,
     /// The number of commands at the front that an urgent one does not overtake.
     ahead: usize,
     /// The maximum total weight of the commands in one log entry.
@@ -75,7 +76,7 @@ impl<T> Default for CommandQueue<T> {
             waiting: VecDeque::new(),
             octets: 0,
             weight: 0,
-            changes: HashMap::new(),
+            changes: FxHashMap::default(),
             ahead: 0,
             capacity: BATCH_COMMANDS_MAX,
         }

@@ -1,6 +1,6 @@
 //! Matches a CoA-Request or Disconnect-Request to sessions (RFC 5176 §3). Every identification attribute must match.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::BuildHasher;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use holdfast_cluster::records::{Prefix, SessionRow};
@@ -8,6 +8,7 @@ use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_lns::rows::ipv6::{self, PrefixKind};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use ipnet::Ipv6Net;
+use rustc_hash::FxBuildHasher;
 
 use super::ack_nak::{ErrorCause, NakReason};
 use crate::address_conflict::UserNameMatcher;
@@ -49,13 +50,15 @@ pub struct IdentifierHash(u32);
 impl IdentifierHash {
     /// Hashes an attribute value. Returns `None` if the value is empty.
     fn new(kind: u8, value: &[u8]) -> Option<Self> {
-        let mut hasher = DefaultHasher::new();
-        (kind, value).hash(&mut hasher);
-        (!value.is_empty()).then(|| Self(hasher.finish() as u32))
+        // Each change of a row hashes all its identifiers. A collision only adds a session to compare.
+        (!value.is_empty()).then(|| Self(FxBuildHasher.hash_one((kind, value)) as u32))
     }
 
     fn of_user(user: &[u8]) -> Option<Self> {
-        Self::new(attribute::USER_NAME, &user.to_ascii_lowercase())
+        match user.iter().any(u8::is_ascii_uppercase) {
+            true => Self::new(attribute::USER_NAME, &user.to_ascii_lowercase()),
+            false => Self::new(attribute::USER_NAME, user),
+        }
     }
 
     /// One kind of hash serves all IPv6 networks, because they rarely begin with the same address.
