@@ -18,9 +18,10 @@ use crate::restart::Error;
 
 const CALLS: u32 = 2_000;
 const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
-const ALLOCATORS: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"];
-/// glibc appends the name of the processor's variant.
-const COPIERS: [&str; 2] = ["__memcpy_", "__memmove_"];
+/// Callgrind makes the node so slow that more calls at once would exceed the patience of logins.
+const CALLS_AT_ONCE: u32 = 100;
+/// A node pauses its line measurements while calls arrive at full speed, but not at callgrind's.
+const WITHOUT_MEASUREMENTS: &str = "[quality]\nprobe_interval = '0s'\nhours = 0\ndays = 0\n";
 
 /// The cost of one call with CHAP, RADIUS and an accounting Start, on a standalone node without a TUN interface.
 #[derive(Debug, Default, PartialEq, Serialize)]
@@ -71,7 +72,8 @@ fn record(setting: &BenchParams, program: &Path) -> Result<String, Error> {
         &format!("--callgrind-out-file={}", dir.path().join("profile").display()),
     ];
     let launcher = launcher.map(str::to_owned).into();
-    let settings = Settings { shards: 1, sections: radius.section(), launcher, ..Settings::default() };
+    let sections = radius.section() + WITHOUT_MEASUREMENTS;
+    let settings = Settings { shards: 1, sections, launcher, ..Settings::default() };
     let mut node = NodeUnderTest::with(program, &settings)?;
     node.daemon.start()?;
     let pid = format!("--pid={}", node.daemon.pid().unwrap_or_default());
@@ -82,7 +84,7 @@ fn record(setting: &BenchParams, program: &Path) -> Result<String, Error> {
     thread::sleep(STOPS_SENT_AFTER);
     let starts = radius.starts() + CALLS as usize;
     tell(&["instrumentation", "on"])?;
-    simulator.dial(CALLS, Some(setting.concurrency))?;
+    simulator.dial(CALLS, Some(CALLS_AT_ONCE))?;
     simulator.wait_until("all sessions up", SETUP_TIMEOUT, |it| it.sessions_open == u64::from(CALLS))?;
     poll(SETUP_TIMEOUT, || (radius.starts() >= starts).then_some(()))
         .ok_or_else(|| io::Error::other("some accounting Starts did not arrive"))?;
@@ -104,21 +106,38 @@ impl CallCost {
         Ok(Self {
             is_baseline: false,
             instructions: instructions / calls,
-            allocations: calls_of(profile, &ALLOCATORS) / calls,
-            copies: calls_of(profile, &COPIERS) / calls,
+            allocations: calls_of(profile, is_allocation) / calls,
+            copies: calls_of(profile, is_copy) / calls,
             system_calls: system_calls / calls,
         })
     }
 }
 
-/// How often the functions whose names begin with one of `names` were called.
-fn calls_of(profile: &str, names: &[&str]) -> u64 {
-    let count = |(callee, calls): (&str, &str)| {
-        let callee = callee.strip_prefix("cfn=")?;
-        names.iter().any(|name| callee.starts_with(name)).then_some(())?;
-        calls.strip_prefix("calls=")?.split(' ').next()?.parse::<u64>().ok()
-    };
-    profile.lines().zip(profile.lines().skip(1)).filter_map(count).sum()
+/// The allocator has many entry points, which also call each other.
+fn is_allocation(caller: &str, callee: &str) -> bool {
+    let is_allocator = |name: &str| name.trim_start_matches('_').starts_with("mi_");
+    is_allocator(callee) && callee.contains("alloc") && !is_allocator(caller)
+}
+
+/// glibc appends the name of the processor's variant.
+fn is_copy(_caller: &str, callee: &str) -> bool {
+    callee.starts_with("__memcpy_") || callee.starts_with("__memmove_")
+}
+
+/// Counts the calls whose caller and callee `is_counted` selects.
+fn calls_of(profile: &str, is_counted: fn(&str, &str) -> bool) -> u64 {
+    let (mut caller, mut callee, mut total) = ("", "", 0);
+    for line in profile.lines() {
+        match line.split_once('=') {
+            Some(("fn", name)) => caller = name,
+            Some(("cfn", name)) => callee = name,
+            Some(("calls", rest)) if is_counted(caller, callee) => {
+                total += rest.split(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0);
+            }
+            _ => {}
+        }
+    }
+    total
 }
 
 #[cfg(test)]
@@ -129,6 +148,7 @@ mod tests {
     fn profile_gives_the_counts_per_call() {
         let profile = "fn=a\ncfn=mi_malloc_aligned\ncalls=6 10\n3 90\ncfn=b\ncalls=100 1\n4 5\n\
             fn=b\ncfn=mi_realloc_aligned\ncalls=2 0\n1 9\ncfn=__memcpy_avx_unaligned_erms\ncalls=20 0\n1 9\n\
+            fn=mi_realloc_aligned\ncfn=_mi_malloc_generic\ncalls=2 0\n1 9\n\
             totals: 4000 12 7\n";
         let cost =
             CallCost { is_baseline: false, instructions: 2_000, allocations: 4, copies: 10, system_calls: 6 };
