@@ -8,7 +8,7 @@
 //! Removals of members are the exception. A node needs a member's vote until the removal is committed, so that member
 //! still counts.
 //!
-//! The result is one snapshot after the last entry, with a higher term and a higher generation
+//! The result is one snapshot after the last entry, with a higher term and a higher recovery ID
 //! ([`super::lineage`]). A single rename makes it replace the log, so a crash leaves either the old cluster
 //! or the new one.
 
@@ -201,8 +201,8 @@ impl<L: LogStore> Survivor<L> {
         (self.log.term(index).unwrap_or_default(), index)
     }
 
-    /// Makes the node a cluster of its own, and returns the new cluster generation. `mark` becomes the
-    /// generation's lower 32 bits. Nodes that are recovered separately need different values, and the node
+    /// Makes the node a cluster of its own, and returns the new recovery ID. `mark` becomes the
+    /// ID's lower 32 bits. Nodes that are recovered separately need different values, and the node
     /// with the highest supersedes the others.
     pub fn begin_alone(mut self, mark: u32) -> Result<u64, RecoverError> {
         let recovery_id = (((self.table.recovery_id() >> 32) + 1) << 32) | u64::from(mark);

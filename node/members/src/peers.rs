@@ -122,7 +122,7 @@ pub struct Hello {
     pub configuration: Vec<u8>,
     /// The boot ID: a random number that identifies the sender's process.
     pub boot: u64,
-    /// The generation of the cluster to which the sender's Raft log belongs. Each recovery from a lost quorum
+    /// The recovery ID of the cluster to which the sender's Raft log belongs. Each recovery from a lost quorum
     /// begins a new one.
     pub lineage: Lineage,
     /// The membership according to the sender's log and table.
@@ -161,7 +161,7 @@ pub trait PeerEventHandler: Send + Sync + 'static {
     /// call can occur without the first.
     fn on_down(&self, node: NodeId, refused: bool);
 
-    /// Called when `node` belongs to a later generation of the cluster, which was recovered without this
+    /// Called when `node` belongs to a cluster with a higher recovery ID, which was recovered without this
     /// node.
     fn on_superseded(&self, node: NodeId);
 }

@@ -39,8 +39,8 @@ section! {
         duplicate: Duplicate = value().default("allow"),
         /// User names that are exempt from `duplicate`, at most 256.
         shared_users: Vec<String> = list().example("guest").default("").personal(),
-        /// Remove the first `@` and everything after it from the user name in Access-Requests. Accounting,
-        /// `[[realm]]` and `[[forward]]` still use the whole name. MS-CHAPv2 fails if this changes the name.
+        /// Remove the first `@` and everything after it from the user name in Access-Requests, and in accounting with
+        /// `authenticated_name`. `[[realm]]` and `[[forward]]` still use the whole name. MS-CHAPv2 fails if this changes the name.
         strip_realm: bool = value().default(false),
         /// The [realm of user names that have none](radius.md#default-realm). It is appended in Access-Requests, also
         /// after `strip_realm`, and counts wherever a realm does. An MS-CHAPv2 response covers the user name, so

@@ -102,7 +102,7 @@ impl RideThroughMode {
 pub struct RideThroughDecision {
     /// What this node does.
     pub mode: RideThroughMode,
-    /// Whether the configuration and the table version allow ride-through.
+    /// Whether the configuration allows ride-through.
     pub is_enabled: bool,
     /// The latest period in which some member may have been riding through.
     pub doubt: Range<Duration>,

@@ -360,7 +360,7 @@ impl PeersHandle {
         Fingerprint::of(&self.shared.credentials.load().chain[0])
     }
 
-    /// Sets the cluster generation of this node's log for future Hello messages.
+    /// Sets the recovery ID of this node's log for future Hello messages.
     pub fn set_lineage(&self, lineage: Lineage) {
         self.amend_hello(|hello| hello.lineage = lineage);
     }
@@ -485,7 +485,7 @@ impl TransportState {
         }
     }
 
-    /// Checks that the peer belongs to this node's generation of the cluster; each recovery from a lost
+    /// Checks that the peer has this node's recovery ID; each recovery from a lost
     /// quorum begins a new one. Notifies `events` if the cluster was recovered without this node.
     pub(super) fn check_lineage(
         &self,

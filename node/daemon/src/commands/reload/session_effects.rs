@@ -231,9 +231,9 @@ impl Comparison<'_> {
 
 fn policy_effects(old: &PolicyConfig, new: Option<&PolicyConfig>) -> Vec<&'static str> {
     let Some(new) = new else {
-        return vec![
-            "rates and filters stay, weight and rate_mode return to their defaults, and RADIUS must stop naming it",
-        ];
+        let removed = "rates and filters stay, weight and rate_mode return to their defaults, and RADIUS must stop naming it";
+        let withdrawn = "aftr_name, nat64_prefix and dhcpv6_options end at the CPE's next request";
+        return [removed].into_iter().chain(old.cpe_options().map(|_| withdrawn)).collect();
     };
     let rates = |it: &PolicyConfig| (it.rate_up, it.rate_down, it.burst_up, it.burst_down, it.line_rates());
     let [before, after] = [old, new]
@@ -242,6 +242,29 @@ fn policy_effects(old: &PolicyConfig, new: Option<&PolicyConfig>) -> Vec<&'stati
         (rates(old) != rates(new), "the new rates apply at the next login, or with --apply-rates"),
         (before != after, "filters, timeouts, VRF and multi_line change at the next login"),
         ((old.weight, old.rate_mode) != (new.weight, new.rate_mode), "weight and rate_mode apply at once"),
+        (old.ipv4 != new.ipv4, "ipv4 changes at the next login"),
+        (
+            old.cpe_options() != new.cpe_options(),
+            "aftr_name, nat64_prefix and dhcpv6_options apply at the CPE's next request",
+        ),
     ];
     effects.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_config::test_config;
+
+    use super::*;
+
+    #[test]
+    fn change_or_removal_of_a_policy_names_the_options_of_the_cpe() {
+        let [plain, ds_lite] = ["", "aftr_name = 'aftr.isp.example'"]
+            .map(|more| test_config::with(&format!("[[policy]]\nname = 'a'\n{more}\n")).policies.remove(0));
+        let names_them = |effects: Vec<&str>| effects.iter().any(|text| text.contains("aftr_name"));
+        assert!(names_them(policy_effects(&plain, Some(&ds_lite))));
+        assert!(names_them(policy_effects(&ds_lite, None)));
+        assert!(!names_them(policy_effects(&ds_lite, Some(&ds_lite))));
+        assert!(!names_them(policy_effects(&plain, None)));
+    }
 }
