@@ -233,7 +233,7 @@ mod tests {
         for (faults, remedy) in [
             (faults_after(|links, _| links[1].name.clear()), "type vrf table 10001"),
             (faults_after(|links, _| links[1].vrf_table = None), "correct [[vrf]] device"),
-            (faults_after(|links, _| links[1].vrf_table = Some(7)), "table = 7"),
+            (faults_after(|links, _| links[1].vrf_table = Some(7)), "change [[vrf]] table and restart"),
             (faults_after(|links, _| links[1].is_up = false), "dev red up"),
             (
                 faults_after(|links, _| links[2].address = links[0].address),
