@@ -14,24 +14,19 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::time::Duration;
 
-use active_addresses::ActiveAddresses;
 pub use bpf_link::XdpAttachment;
 pub use configured_addresses::ConfiguredAddresses;
 use link_resets::LinkResetPolicy;
 pub use link_resets::LinksBeforeReset;
 pub use map_cleanup::{dispose_of, maps_to_empty};
-use neighbours::NeighbourCache;
-use nic_attachment::NicAttachments;
 use nic_monitor::NicMonitor;
 use parking_lot::{Mutex, MutexGuard};
 pub(crate) use rings::{RING_PACKETS, RingBufferReader, RingPacket};
 pub use status::FastPathStatus;
 use transmit_queues::QueueWarnings;
-use trunks::TrunkBpfMaps;
 pub(crate) use trunks::UsableTrunk;
 use update_queue::UpdateQueue;
 
@@ -44,7 +39,6 @@ use holdfast_dataplane::{SharedSessionState, TableUpdate};
 use super::clock;
 use super::packet_capture::PacketCapture;
 use super::process::host;
-use crate::tasks::Task;
 use program::XdpProgram;
 pub(crate) use program::{FastPathError, SharedBpfMaps};
 pub use program::{OUTCOMES, XdpPacketCounters, wait_for_packets};
@@ -67,6 +61,7 @@ mod nic_attachment;
 mod nic_health;
 mod nic_monitor;
 mod nic_selection;
+mod nic_thread;
 mod program;
 mod rings;
 mod route_watch;
@@ -256,28 +251,7 @@ impl FastPath {
             linger: succession.linger,
             capture,
         });
-        let seen = Arc::downgrade(&shared);
-        if config.interfaces.is_empty() {
-            firewall_watch::start(seen.clone(), config.tun.to_owned())?;
-            let (tun, listen) = (config.tun.to_owned(), config.listen.to_vec());
-            let (expected, simulates_resets) = (config.expected.clone(), config.simulates_resets);
-            spawn("fast-path-cards", move || {
-                let config = FastPathConfig {
-                    interfaces: &[],
-                    tun: &tun,
-                    listen: &listen,
-                    expected: &expected,
-                    simulates_resets,
-                    is_standalone: config.is_standalone,
-                    capacity: config.capacity,
-                };
-                load_and_monitor_nics(config, &seen, &woken);
-            })?;
-        } else {
-            shared.initialize(config)?;
-            shared.poll_nics(LinkResetPolicy::Forbidden);
-            spawn("fast-path-cards", move || monitor_nics(&seen, &woken))?;
-        }
+        shared.start_threads(config, woken)?;
         Ok(Self { shared })
     }
 
@@ -531,42 +505,6 @@ impl FastPathInner {
         self.state.get().map(Mutex::lock)
     }
 
-    /// Loads the XDP program and applies the queued table updates. No NIC is enabled for forwarding yet.
-    fn initialize(self: &Arc<Self>, config: FastPathConfig<'_>) -> Result<(), FastPathError> {
-        let loaded = self.load(config);
-        self.backlog.release(|update| self.update(update));
-        let seen = Arc::downgrade(self);
-        let started = loaded.and_then(|follower| {
-            route_watch::start(self, seen.clone())?;
-            spawn("fast-path", move || maintenance::run(&seen))?;
-            self.monitor.get_or_init(|| Some(Mutex::new(follower)));
-            Ok(())
-        });
-        started.inspect_err(|_| {
-            self.hooks.lock().clear();
-            self.monitor.get_or_init(|| None);
-        })
-    }
-
-    fn load(&self, config: FastPathConfig<'_>) -> Result<NicMonitor, FastPathError> {
-        let mut kernel = XdpProgram::load(config)?;
-        let last_known = NeighbourCache::take(&mut kernel)?;
-        let trunks = TrunkBpfMaps::take(&mut kernel, config.trunks())?;
-        let ports = NicAttachments::take(&mut kernel, self.hooks.lock().clone())?;
-        let follower = NicMonitor::new(config, ports, trunks, last_known)?;
-        let state = BpfMapState {
-            kernel,
-            plan: XdpUpdateTranslator::new(config.listen, config.capacity).with_trunks(config.trunks()),
-            written: Vec::new(),
-            retired: Vec::new(),
-            retired_lists: Vec::new(),
-            is_broken: false,
-        };
-        let is_first = self.state.set(Mutex::new(state)).is_ok();
-        debug_assert!(is_first, "the program is loaded only once");
-        Ok(follower)
-    }
-
     fn update(&self, update: TableUpdate) {
         let awaited = match &update {
             TableUpdate::Tunnel(_) => Some(&self.awaits_lac),
@@ -604,44 +542,6 @@ impl FastPathInner {
         // An in-bounds write to an array map cannot fail.
         let _ = state.kernel.set_lease(until.as_nanos() as u64);
     }
-
-    /// Polls the NICs. Returns the time until the next poll, or `None` if the program could not be loaded.
-    fn poll_nics(&self, resets: LinkResetPolicy) -> Option<Duration> {
-        let mut follower = self.monitor.get()?.as_ref()?.lock();
-        if !self.is_deferred.load(Ordering::Relaxed) {
-            // Renew first, so that the program is never attached without a lease.
-            self.renew();
-            follower.note_trunks(self.usable_trunks.lock().clone());
-            if let Some(status) = follower.poll(&self.active_addresses()?, resets) {
-                self.needs_hooks_held.store(follower.resets_on_detach(), Ordering::Relaxed);
-                *self.hooks.lock() = follower.bpf_links();
-                let (counted, now) = (self.state()?.kernel.outcome_counts(), clock::since_boot());
-                // Such a driver also fails the ARP test, which would blame the router.
-                let advice = self.buffer_advice.lock().update(&counted, &follower.names(), now);
-                self.publish(FastPathStatus { why: advice.or(status.why), ..status });
-                self.queue_warnings.lock().update(follower.queue_advice(), counted.of("no_queue"), now);
-            }
-        }
-        Some(follower.poll_interval())
-    }
-
-    /// Collects the active LAC and subscriber addresses. The `awaits_` flags are set under the lock that
-    /// [`Self::update`] holds, so the first tunnel or subscriber is never missed.
-    fn active_addresses(&self) -> Option<ActiveAddresses> {
-        let state = self.state()?;
-        let callers = ActiveAddresses::of(state.plan.table());
-        self.awaits_lac.store(callers.lacs.is_empty(), Ordering::Relaxed);
-        self.awaits_subscriber.store(callers.subscribers.is_empty(), Ordering::Relaxed);
-        Some(callers)
-    }
-
-    /// Stores the status, and logs it if it has changed.
-    fn publish(&self, now: FastPathStatus) {
-        let before = std::mem::replace(&mut *self.status.lock(), now.clone());
-        if before != now {
-            tracing::info!("fast path: {now}");
-        }
-    }
 }
 
 fn check_privileges() -> Result<(), FastPathError> {
@@ -657,31 +557,6 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), FastPat
     let thread = std::thread::Builder::new().name(name.to_owned());
     let started = thread.spawn(work);
     started.map(drop).map_err(|error| FastPathError::Load(error.to_string()))
-}
-
-/// Loads the XDP program and then monitors the NICs. This is the thread for automatic NIC selection.
-fn load_and_monitor_nics(config: FastPathConfig<'_>, seen: &Weak<FastPathInner>, woken: &mpsc::Receiver<()>) {
-    // The table's thread waits for the load.
-    Task::essential("fast-path-load").run_or_stop_node(|| {
-        if let Some(shared) = seen.upgrade()
-            && let Err(why) = shared.initialize(config)
-        {
-            shared.publish(FastPathStatus::off(why.to_string()));
-        }
-    });
-    monitor_nics(seen, woken);
-}
-
-/// Polls the NICs until the fast path is dropped.
-fn monitor_nics(seen: &Weak<FastPathInner>, woken: &mpsc::Receiver<()>) {
-    Task::essential("fast-path-cards").run(|| {
-        while let Some(pause) = seen.upgrade().and_then(|shared| shared.poll_nics(LinkResetPolicy::Forbidden))
-        {
-            if woken.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
-                return;
-            }
-        }
-    });
 }
 
 impl BpfMapState {
