@@ -169,24 +169,18 @@ impl Options {
     pub fn run(self) -> Result<ExitCode, Box<dyn std::error::Error>> {
         // Measure the release build, because users install that build.
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
-        let counts = [self.hold, self.cluster, self.outage, self.probes, self.operations, self.threads];
+        let sized = [self.hold, self.outage, self.probes, self.operations, self.threads, self.churn];
+        let is_on_loopback = self.setup || self.instructions.is_some() || sized.iter().any(Option::is_some);
+        // These install their own cleanup.
         let has_own_bed = self.anchored.or(self.ethernet).or(self.isp_mix).is_some()
-            || self.scale.or(self.redial).is_some()
-            || self.overload.is_some()
-            || self.bonding.is_some()
-            || self.shaping.is_some()
-            || self.one_rate.is_some()
+            || self.cluster.or(self.scale).or(self.redial).is_some()
+            || [&self.overload, &self.bonding, &self.shaping, &self.one_rate].iter().any(|it| it.is_some())
             || self.kernel_l2tp
             || self.aggregate;
-        let is_setup = self.setup || self.instructions.is_some() || self.churn.is_some();
-        if !is_setup && !has_own_bed && counts == [None; 6] {
-            return Ok(self.path.run(&program, self.baseline.as_deref(), self.json.flatten().as_deref())?);
-        }
-        // The cluster benchmark installs its own namespace cleanup.
-        if is_setup
-            || self.hold.or(self.outage).or(self.probes).or(self.operations).or(self.threads).is_some()
-        {
+        if is_on_loopback {
             cleanup::install()?;
+        } else if !has_own_bed {
+            return Ok(self.path.run(&program, self.baseline.as_deref(), self.json.flatten().as_deref())?);
         }
         let setting = BenchParams {
             program,

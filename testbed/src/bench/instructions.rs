@@ -20,8 +20,6 @@ const CALLS: u32 = 2_000;
 const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
 /// Callgrind makes the node so slow that more calls at once would exceed the patience of logins.
 const CALLS_AT_ONCE: u32 = 100;
-/// A node pauses its line measurements while calls arrive at full speed, but not at callgrind's.
-const WITHOUT_MEASUREMENTS: &str = "[quality]\nprobe_interval = '0s'\nhours = 0\ndays = 0\n";
 
 /// The cost of one call with CHAP, RADIUS and an accounting Start, on a standalone node without a TUN interface.
 #[derive(Debug, Default, PartialEq, Serialize)]
@@ -72,7 +70,8 @@ fn record(setting: &BenchParams, program: &Path) -> Result<String, Error> {
         &format!("--callgrind-out-file={}", dir.path().join("profile").display()),
     ];
     let launcher = launcher.map(str::to_owned).into();
-    let sections = radius.section() + WITHOUT_MEASUREMENTS;
+    // A node pauses its line measurements while calls arrive at full speed, but not at callgrind's.
+    let sections = radius.section() + super::probes::OFF;
     let settings = Settings { shards: 1, sections, launcher, ..Settings::default() };
     let mut node = NodeUnderTest::with(program, &settings)?;
     node.daemon.start()?;

@@ -14,7 +14,7 @@ use super::session_memory::dial_up_to;
 use super::{BenchParams, open_tunnels, start_simulator};
 use crate::restart::Error;
 
-const OFF: &str = "[quality]\nprobe_interval = '0s'\nhours = 0\ndays = 0\n";
+pub(super) const OFF: &str = "[quality]\nprobe_interval = '0s'\nhours = 0\ndays = 0\n";
 /// Lifts the CPU budget, which would hide the cost by slowing the probes down.
 const ON: &str = "[quality]\ncpu_percent = 6400\n";
 /// Long enough for probing to reach its steady state on all lines.
