@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::{env, fs};
 
 use protox::prost_reflect::prost_types::field_descriptor_proto::Label;
+use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
 
 /// The extra row field of a build with `--cfg holdfast_next`, which imitates a future release for upgrade
 /// tests.
@@ -56,13 +57,31 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             }
         }
     }
+    share_rows_in_commands(&mut files);
     let serde = "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]";
     config
+        .extern_path(".holdfast.records.SharedRow", "crate::SharedRow")
         .message_attribute(".holdfast.records.Grant", serde)
         // These types can hold keys, which `Debug` must not print.
         .skip_debug([".holdfast.records.MppeKeys", ".holdfast.records.Original", ".holdfast.v17.NcpRow"])
         .compile_fds(files)?;
     Ok(())
+}
+
+/// Gives the commands' session rows the type `SharedRow`, which has the same encoding.
+fn share_rows_in_commands(files: &mut FileDescriptorSet) {
+    for file in &mut files.file {
+        if file.package() == "holdfast.commands" {
+            let fields = file.message_type.iter_mut().flat_map(|message| &mut message.field);
+            for field in fields.filter(|field| field.type_name() == ".holdfast.records.SessionRow") {
+                field.type_name = Some(".holdfast.records.SharedRow".to_owned());
+            }
+        } else if file.package() == "holdfast.records" {
+            let row = file.message_type.iter().find(|message| message.name() == "SessionRow").cloned();
+            file.message_type
+                .extend(row.map(|row| DescriptorProto { name: Some("SharedRow".into()), ..row }));
+        }
+    }
 }
 
 /// Writes a copy of `records.proto` with `NEXT_FIELD` added, and returns its directory.

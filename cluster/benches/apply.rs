@@ -47,18 +47,15 @@ fn tunnel(id: u32) -> CreateTunnel {
 }
 
 fn session(tunnel: u32, id: u32) -> PutSession {
-    PutSession {
-        row: Some(SessionRow {
-            session_id: id,
-            peer_session_id: id,
-            state: SessionState::Connected as i32,
-            calling_number: b"0301234567".to_vec(),
-            called_number: b"0800".to_vec(),
-            acct_session_id: format!("{tunnel:04x}{id:04x}"),
-            ..SessionRow::default()
-        }),
-        replaces: None,
-    }
+    PutSession::of(SessionRow {
+        session_id: id,
+        peer_session_id: id,
+        state: SessionState::Connected as i32,
+        calling_number: b"0301234567".to_vec(),
+        called_number: b"0800".to_vec(),
+        acct_session_id: format!("{tunnel:04x}{id:04x}"),
+        ..SessionRow::default()
+    })
 }
 
 fn change(tunnel: u32, revision: u64) -> ChangeTunnel {

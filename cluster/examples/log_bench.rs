@@ -129,7 +129,7 @@ impl TableFiller {
         let update = Some(TunnelUpdate { state, ..TunnelUpdate::default() });
         self.apply(ChangeTunnel { revision: 2, update, ..change(tunnel) }.into());
         for session in 0..SESSIONS_PER_TUNNEL {
-            let put = PutSession { row: Some(session_row(tunnel, session)), replaces: None };
+            let put = PutSession::of(session_row(tunnel, session));
             let (revision, sessions) = (u64::from(session) + 3, vec![put.into()]);
             self.apply(ChangeTunnel { revision, sessions, ..change(tunnel) }.into());
         }

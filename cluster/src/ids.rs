@@ -265,6 +265,13 @@ impl SessionChange {
     }
 }
 
+impl PutSession {
+    /// Stores a row that replaces no other session.
+    pub fn of(row: impl Into<crate::SharedRow>) -> Self {
+        Self { row: Some(row.into()), replaces: None }
+    }
+}
+
 impl From<PutSession> for SessionChange {
     fn from(put: PutSession) -> Self {
         Self { change: Some(session_change::Change::Put(put)) }

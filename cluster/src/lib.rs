@@ -32,6 +32,7 @@ mod command_builders;
 mod failure_timeout_and_lease;
 mod ids;
 mod rows;
+mod shared_row;
 #[cfg(test)]
 mod testing;
 
@@ -39,6 +40,7 @@ pub use failure_timeout_and_lease::Timers;
 pub use ids::{Epoch, Generation, Initiator, NodeId};
 pub use replica::{Output, Replica, ReplicaConfig, ReplicaError};
 pub use rows::Undecodable;
+pub use shared_row::SharedRow;
 pub use table::{AddressRefusal, ApplyResult, Effect, Refusal, Table};
 
 // The generated code expects all packages in one module.

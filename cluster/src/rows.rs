@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_protocol::v3::{Algorithm, Cookie};
@@ -133,7 +134,13 @@ impl SessionRow {
         migrate::check_session(self).map(|()| self.original = None)
     }
 
-    /// Frees the spare capacity left by decoding, because the table holds many long-lived rows.
+    /// Prepares a new row to be shared with the table.
+    pub fn into_shared(mut self) -> Arc<Self> {
+        self.shrink();
+        Arc::new(self)
+    }
+
+    /// Frees spare capacity, because the table holds many long-lived rows.
     pub(crate) fn shrink(&mut self) {
         reallocate_exact(&mut self.grant.addresses);
         reallocate_exact(&mut self.grant.routes);

@@ -121,7 +121,7 @@ impl TableFixture {
             any_user: false,
         });
         let change = ChangeTunnel {
-            sessions: vec![PutSession { row: Some(row), replaces }.into()],
+            sessions: vec![PutSession { row: Some(row.into()), replaces }.into()],
             ..self.next_change(tunnel)
         };
         self.run(change)

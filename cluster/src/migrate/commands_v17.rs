@@ -68,7 +68,7 @@ pub(crate) fn upgrade_change(
                 return Err(Refusal::Full("size of a session row").of_session(session_id(row.session_id)));
             }
             let list = &lists[&row.session_id];
-            Ok(PutSession { row: Some(session::upgrade(row, list)), replaces }.into())
+            Ok(PutSession { row: Some(session::upgrade(row, list).into()), replaces }.into())
         }
         Some(v17::session_change::Change::Remove(remove)) => Ok(remove.into()),
         _ => Err(Refusal::Malformed("unknown session change")),
@@ -209,8 +209,8 @@ fn downgrade_change(
         let id = change.id();
         let change = match change.change {
             Some(Change::Put(PutSession { row: Some(mut row), replaces })) => {
-                let (old, list) = session::downgrade(&mut row);
-                (row == SessionRow::default()).ok_or(INEXPRESSIBLE.of_session(id))?;
+                let (old, list) = session::downgrade(row.make_mut());
+                (*row == SessionRow::default()).ok_or(INEXPRESSIBLE.of_session(id))?;
                 let may_have_entries = old.ppp.is_some() && table.rules().has_extensions;
                 lists.insert(
                     old.session_id,

@@ -25,7 +25,7 @@ pub(super) fn set_next_release_field(table_version: u32, mut commands: Vec<Comma
                     if let Some(session_change::Change::Put(put)) = &mut change.change
                         && let Some(row) = &mut put.row
                     {
-                        row.written_in = table_version;
+                        row.make_mut().written_in = table_version;
                     }
                 }
             }

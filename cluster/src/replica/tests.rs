@@ -178,7 +178,7 @@ fn sessions_survive_in_snapshot_and_log() {
     replica.propose(0, take(0..256, 1, 1).into()).expect("room");
     replica.propose(1, create(0x0301).into()).expect("room");
     let update = crate::commands::TunnelUpdate { state: Some(1), ..Default::default() };
-    let put = crate::commands::PutSession { row: Some(open(1, "ann", address(1))), replaces: None };
+    let put = crate::commands::PutSession::of(open(1, "ann", address(1)));
     let change = crate::commands::ChangeTunnel {
         tunnel_id: 0x0301,
         generation: crate::testing::first_generation(1),

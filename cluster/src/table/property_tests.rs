@@ -163,7 +163,7 @@ fn session_change(step: &SessionChangeTemplate) -> SessionChange {
                 session_id: u32::from(session),
                 any_user: false,
             });
-            PutSession { row: Some(row), replaces }.into()
+            PutSession { row: Some(row.into()), replaces }.into()
         }
     }
 }

@@ -95,7 +95,10 @@ impl<'a> SessionTransaction<'a> {
             return Err(Refusal::NotEstablished);
         }
         if !self.table.rules().has_v17_rows {
-            row.drop_original().map_err(|_| Refusal::Malformed("an undecodable row cannot change"))?;
+            if row.original.is_some() {
+                let dropped = row.make_mut().drop_original();
+                dropped.map_err(|_| Refusal::Malformed("an undecodable row cannot change"))?;
+            }
             (row.encoded_len() <= ROW_OCTETS_MAX).ok_or(Refusal::Full("size of a session row"))?;
         }
         check_row(&row)?;
@@ -110,8 +113,7 @@ impl<'a> SessionTransaction<'a> {
         }
         self.move_addresses(id, before.as_ref().map(|session| &*session.row), Some(&row))?;
 
-        row.shrink();
-        let row = Arc::new(row);
+        let row = row.into_arc();
         let before_open = before.as_ref().is_some_and(|session| session.row.is_open());
         let replaced = before.as_ref().is_some_and(|session| session.replaced);
         if before.as_ref().is_some_and(|session| session.row.grant.multi_line != row.grant.multi_line) {

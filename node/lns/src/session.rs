@@ -256,7 +256,7 @@ impl Session {
     /// Replaces this session's copy of the row with the table's copy if they are equal, so that both share
     /// one allocation.
     pub fn share_row(&mut self, row: Arc<SessionRow>) {
-        if self.row == row {
+        if !Arc::ptr_eq(&self.row, &row) && self.row == row {
             self.row = row;
         }
     }
@@ -487,13 +487,9 @@ impl Session {
     ) {
         let serial = self.next_serial;
         self.next_serial = self.next_serial.wrapping_add(1);
-        self.proposed.push_back((origin, Arc::new(row.clone())));
-        self.commands.push_back(Command::Request(SessionRequest::Put {
-            serial,
-            row: Box::new(row),
-            replaces,
-            inherits,
-        }));
+        let row = row.into_shared();
+        self.proposed.push_back((origin, row.clone()));
+        self.commands.push_back(Command::Request(SessionRequest::Put { serial, row, replaces, inherits }));
     }
 
     /// Returns the row that the next change builds on: the newest proposed row, or else the accepted one.

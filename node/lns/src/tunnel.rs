@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::Generation;
 use holdfast_cluster::commands::{ChangeTunnel, PutSession, RemoveSession, SessionChange, SessionKey};
 use holdfast_cluster::records::{
     LineMarks, NasAttributes, Reason, SessionRow, TunnelNotes, TunnelState, Why,
 };
+use holdfast_cluster::{Generation, SharedRow};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::message::Cdn;
@@ -261,11 +261,14 @@ impl Tunnel {
                 self.restarting.remove(&session);
             }
             SessionRequest::Put { serial, mut row, replaces, inherits } => {
-                self.complete_row(session, &mut row);
+                if self.has_additions(session) {
+                    self.complete_row(session, Arc::make_mut(&mut row));
+                }
                 self.call_setups.put(session, &row);
-                let steps = inherits.into_iter().flat_map(|inherited| inherited.steps(&row));
-                self.changes.extend(steps.map(|step| put(step, None)));
-                self.changes.push_back(put(*row, replaces));
+                for inherited in inherits {
+                    self.changes.extend(inherited.steps(&row).map(|step| put(step, None)));
+                }
+                self.changes.push_back(put(row, replaces));
                 self.held.push(Command::SessionAccepted { session, serial });
             }
             SessionRequest::Ending(end) => {
@@ -363,6 +366,13 @@ impl Tunnel {
             self.free_empty_queues();
         }
         command
+    }
+
+    /// Returns all commands at once.
+    pub fn take_output(&mut self) -> VecDeque<Command> {
+        let commands = std::mem::take(&mut self.commands);
+        self.free_empty_queues();
+        commands
     }
 
     /// A burst of calls or a restore fills these with large entries, and they would keep that capacity for as long as
@@ -542,9 +552,8 @@ impl Tunnel {
     }
 }
 
-fn put(row: SessionRow, replaces: Option<SessionKey>) -> SessionChange {
-    let row = Some(row);
-    PutSession { row, replaces }.into()
+fn put(row: impl Into<SharedRow>, replaces: Option<SessionKey>) -> SessionChange {
+    PutSession { row: Some(row.into()), replaces }.into()
 }
 
 /// The Ns of a control message. A ZLB and an ACK have none of their own.

@@ -97,9 +97,9 @@ impl PhaseStateMachine {
         let leave = Transition::Leave {
             ending: self.deferred.as_ref().and_then(|leaving| self.termination_cause(leaving)),
         };
-        let transition = row.clone().map_or(leave, Transition::Open);
-        shared.outputs.push(Output::Commit { serial, transition });
-        self.in_flight = Some(PendingCommit { serial, row });
+        // The link keeps the copy, which has no spare capacity.
+        self.in_flight = Some(PendingCommit { serial, row: row.clone() });
+        shared.outputs.push(Output::Commit { serial, transition: row.map_or(leave, Transition::Open) });
     }
 
     /// Returns the row that the session table should hold for the current state.

@@ -85,7 +85,7 @@ fn exceeding_the_extension_limit_rejects_the_whole_change() {
     let too_many = (0..=ENTRIES_MAX as u32).map(|n| large(UNKNOWN_TAG + n, 0)).collect();
     for mut changes in [too_many, vec![large(UNKNOWN_TAG, BYTES_MAX), large(UNKNOWN_TAG + 1, 1)]] {
         let mut bench = fixture(12);
-        let put = PutSession { row: Some(open(2, "bob", address(2))), replaces: None };
+        let put = PutSession::of(open(2, "bob", address(2)));
         let change = ChangeTunnel { sessions: vec![put.into()], ..bench.next_change(TUNNEL) };
         changes.insert(0, set_unknown(0));
         let result = bench.run(with(&bench, change.clone(), changes.clone()));
@@ -145,7 +145,7 @@ fn undecodable_session_cannot_change_and_stays_undecodable_after_the_finalizatio
 fn old_change_that_was_in_flight_during_the_finalization_applies() {
     let (mut bench, mut row) = (fixture(17), open(1, "alice", address(1)));
     (row.grant.expires_unix_s, row.marks.has_unequal_delays) = (Some(7), true);
-    let put = PutSession { row: Some(row.clone()), replaces: None };
+    let put = PutSession::of(row.clone());
     let change = ChangeTunnel { sessions: vec![put.into()], ..bench.next_change(TUNNEL) };
     let old = downgrade(&bench.table, change.into()).expect("it has only old values");
     assert!(bench.run(Raise { version: 18 }).is_accepted() && bench.run(old).is_accepted());

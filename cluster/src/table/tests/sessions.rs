@@ -87,7 +87,7 @@ fn refused_change_rolls_back_its_address_changes() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let digest = bench.table.digest();
-    let put = |row| PutSession { row: Some(row), replaces: None }.into();
+    let put = |row| PutSession::of(row).into();
     let sessions = vec![
         RemoveSession { session_id: 1, terminate_cause: 1, reason: None }.into(),
         put(open(2, "bob", address(2))),
@@ -135,7 +135,7 @@ fn s_153_another_users_session_is_replaced_on_request() {
         bench.table.version = version;
         assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
         let key = SessionKey { any_user: true, ..SessionKey::new(tunnel(0x0301), session(1)) };
-        let put = PutSession { row: Some(open(2, "bob", address(1))), replaces: Some(key) };
+        let put = PutSession { row: Some(open(2, "bob", address(1)).into()), replaces: Some(key) };
         let change = ChangeTunnel { sessions: vec![put.into()], ..bench.next_change(0x0301) };
         let result = bench.run(change);
         let holder = if version < 4 { 1 } else { 2 };
@@ -172,7 +172,7 @@ fn refusal_names_the_session_that_caused_it() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let mut change = |sessions: Vec<SessionRow>| {
-        let put = |row| PutSession { row: Some(row), replaces: None };
+        let put = |row| PutSession::of(row);
         let change = ChangeTunnel {
             sessions: sessions.into_iter().map(put).map(Into::into).collect(),
             ..bench.next_change(0x0301)

@@ -25,7 +25,7 @@ fn log_in(bench: &mut TableFixture, sessions: &[(u16, Option<MultiLine>)]) -> bo
     let put = |(id, line): &(u16, Option<MultiLine>)| {
         let mut row = open(*id, &format!("user{id}"), address(1));
         row.grant.multi_line = line.clone().map(Box::new);
-        PutSession { row: Some(row), replaces: None }.into()
+        PutSession::of(row).into()
     };
     bench
         .run(ChangeTunnel { sessions: sessions.iter().map(put).collect(), ..bench.next_change(TUNNEL) })

@@ -302,8 +302,7 @@ impl TunnelEngine {
             work(&mut core, now);
             (0..core.take_send_queue_hits())
                 .for_each(|_| self.shard.shared.metrics.hit(Limit::ControlSendQueue));
-            let commands: Vec<_> = std::iter::from_fn(|| core.poll_output()).collect();
-            (commands, core.poll_timeout(), core)
+            (core.take_output(), core.poll_timeout(), core)
         });
         let Some((commands, deadline, core)) = survived else {
             self.on_panic();

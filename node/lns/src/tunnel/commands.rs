@@ -147,7 +147,7 @@ pub enum SessionRequest {
         /// The session's serial number for this request.
         serial: u32,
         /// The new row.
-        row: Box<SessionRow>,
+        row: Arc<SessionRow>,
         /// A stale session of the same user that this session replaces.
         replaces: Option<SessionKey>,
         /// The row's networks that another user released so recently that they are still reserved for that

@@ -62,7 +62,8 @@ impl Tunnel {
         }
         self.add_call(session, &mut row);
         self.complete_row(session, &mut row);
-        self.waiting.insert(session, Arc::new(row.clone()));
+        let row = Arc::new(row);
+        self.waiting.insert(session, row.clone());
         self.changes.push_back(put(row, None));
     }
 
@@ -97,7 +98,7 @@ impl Tunnel {
         self.complete_row(session, row);
         self.call_setups.put(session, row);
         let proxy = (!iccn.proxy.is_empty()).then(|| Box::new(iccn.proxy.clone()));
-        self.changes.push_back(put(row.clone(), None));
+        self.changes.push_back(put(shared.clone(), None));
         Some(Command::StartSession { session, row: shared, proxy })
     }
 

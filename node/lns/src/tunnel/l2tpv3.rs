@@ -115,6 +115,13 @@ impl Tunnel {
         }
     }
 
+    /// Whether [`Self::complete_row`] may change a row of this session, which must then be copied.
+    pub(super) fn has_additions(&self, session: SessionId) -> bool {
+        self.speeds.contains_key(&session)
+            || self.line_marks.contains_key(&session)
+            || self.connection.pseudowire(session).is_some()
+    }
+
     pub(super) fn on_circuit_status(&mut self, session: SessionId) {
         if let Some(row) = self.pseudowires.rows.get(&session) {
             let mut row = SessionRow::clone(row);

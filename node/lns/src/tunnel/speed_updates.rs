@@ -57,7 +57,7 @@ impl Tunnel {
         let proposed = self.proposals.changes().flat_map(|change| &change.sessions);
         let last = proposed.chain(&self.changes).rfind(|change| change.id() == Some(session));
         match last.map(|change| &change.change) {
-            Some(Some(Change::Put(put))) => put.row.clone(),
+            Some(Some(Change::Put(put))) => put.row.as_deref().cloned(),
             Some(_) => None,
             None => self.stored_row(session).map(Arc::unwrap_or_clone),
         }

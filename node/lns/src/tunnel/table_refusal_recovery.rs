@@ -104,7 +104,7 @@ impl Tunnel {
             };
             if put.replaces.is_some() {
                 replacing.insert(id);
-            } else if let Some((tunnel, session)) = put.row.as_ref().and_then(&rival) {
+            } else if let Some((tunnel, session)) = put.row.as_deref().and_then(&rival) {
                 lost.insert(
                     id,
                     Refusal::Address { session: id, why: AddressRefusal::Taken { tunnel, session } },
@@ -163,7 +163,7 @@ impl Tunnel {
         let mut keep = |change: &SessionChange| {
             let discard = change.id() == Some(session) && (change.is_put() || unknown);
             if discard && let Some(session_change::Change::Put(put)) = &change.change {
-                let named = put.row.as_ref().and_then(SessionRow::user);
+                let named = put.row.as_deref().and_then(SessionRow::user);
                 user = named.map_or_else(|| std::mem::take(&mut user), <[u8]>::to_vec);
             }
             !discard

@@ -433,7 +433,7 @@ impl SessionEngine {
         let Some(passed) = &self.switched else { return };
         let put = SessionRequest::Put {
             serial: 0,
-            row: Box::new(passed.row.clone()),
+            row: passed.row.clone().into_shared(),
             replaces: None,
             inherits: Vec::new(),
         };

@@ -100,7 +100,7 @@ impl TunnelPair {
                         }
                         for change in change.sessions.iter().filter_map(|session| session.change.clone()) {
                             match change {
-                                Change::Put(put) => self.rows.extend(put.row),
+                                Change::Put(put) => self.rows.extend(put.row.as_deref().cloned()),
                                 Change::Remove(remove) => self.removed.extend(remove.reason),
                             }
                         }

@@ -188,7 +188,10 @@ impl CommandSequenceBuilder {
     }
 
     fn put(&mut self, change: ChangeTunnel, row: Option<SessionRow>, replaces: Option<SessionKey>) {
-        self.push(ChangeTunnel { sessions: vec![PutSession { row, replaces }.into()], ..change });
+        self.push(ChangeTunnel {
+            sessions: vec![PutSession { row: row.map(Into::into), replaces }.into()],
+            ..change
+        });
     }
 
     /// Puts a session that may share all its addresses with the other lines of one of two customers, in
