@@ -91,6 +91,8 @@ pub struct OutboxDelivery {
     cursor: u64,
     /// This node's tunnel groups at the last check, with their epochs (counts of ownership changes).
     groups: Vec<(Group, Epoch)>,
+    /// [`PublishedTableState::ownership_changes`] at that check.
+    ownership_changes: u64,
 }
 
 impl OutboxDelivery {
@@ -98,7 +100,10 @@ impl OutboxDelivery {
     /// groups have changed.
     pub fn sync_owned_groups(&mut self, published: &PublishedTableState) -> bool {
         let groups = || Group::all().filter_map(|group| Some((group, published.own_epoch(group)?)));
-        if groups().eq(self.groups.iter().copied()) {
+        let changes = published.ownership_changes();
+        if std::mem::replace(&mut self.ownership_changes, changes) == changes
+            || groups().eq(self.groups.iter().copied())
+        {
             return false;
         }
         (self.groups, self.cursor) = (groups().collect(), 0);

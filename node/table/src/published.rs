@@ -29,6 +29,7 @@ pub struct PublishedTableState {
     pub(crate) reserve_in_use: AtomicBool,
     pub(crate) epochs: [AtomicU32; 256],
     pub(crate) owners: [AtomicU64; 256],
+    ownership_changes: AtomicU64,
     pub(crate) restores_enabled: AtomicBool,
     pub(crate) term: AtomicU64,
     pub(crate) leader: AtomicU64,
@@ -79,6 +80,7 @@ impl PublishedTableState {
             reserve_in_use: AtomicBool::new(false),
             epochs: std::array::from_fn(|_| AtomicU32::new(0)),
             owners: std::array::from_fn(|_| AtomicU64::new(0)),
+            ownership_changes: AtomicU64::new(0),
             restores_enabled: AtomicBool::new(false),
             term: AtomicU64::new(0),
             leader: AtomicU64::new(0),
@@ -275,6 +277,12 @@ impl PublishedTableState {
     pub(crate) fn set_owner(&self, group: Group, owner: NodeId, epoch: Epoch) {
         self.owners[group.index()].store(owner.get(), Release);
         self.epochs[group.index()].store(epoch.get(), Release);
+        self.ownership_changes.fetch_add(1, Release);
+    }
+
+    /// Grows after each change of an owner or an epoch.
+    pub fn ownership_changes(&self) -> u64 {
+        self.ownership_changes.load(Acquire)
     }
 
     /// This node.
