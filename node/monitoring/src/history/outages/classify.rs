@@ -102,8 +102,8 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Classifies a successful login.
-    pub(super) fn online(&self, by: AcceptedBy) -> Vec<Input> {
+    /// Classifies a successful login, for the kinds that `has_failures`.
+    pub(super) fn online(&self, by: AcceptedBy, has_failures: impl Fn(Kind) -> bool) -> Vec<Input> {
         let specific: &[Kind] = match by {
             AcceptedBy::LocalUsers => &[Kind::LoginsRejected, Kind::PoolExhausted],
             AcceptedBy::Radius => &[Kind::LoginsRejected, Kind::LoginsUnanswered, Kind::PoolExhausted],
@@ -118,7 +118,7 @@ impl<'a> Call<'a> {
             Input::Succeeded(key, self.caller(*kind).unwrap_or(Caller::Attempt(u64::MAX)))
         };
         let always = [Kind::LacOutage, Kind::ProfileOutage, Kind::CallsRefused, Kind::CallsFailing];
-        always.iter().chain(specific).map(success).collect()
+        always.iter().chain(specific).filter(|kind| has_failures(**kind)).map(success).collect()
     }
 
     fn of_refused_tunnel(&self) -> (&'static [Kind], bool) {

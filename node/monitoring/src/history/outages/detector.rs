@@ -145,6 +145,11 @@ impl OutageDetector {
         self.ended.retain(|_, at_s| now_s.abs_diff(*at_s) < ENDED_LIFETIME_S);
     }
 
+    /// Whether a login can change anything for this kind.
+    pub(super) fn has_failures(&self, kind: Kind) -> bool {
+        self.evidence.range(kind.of("")..).next().is_some_and(|(key, _)| key.kind == kind)
+    }
+
     pub(super) fn open(&self) -> &BTreeMap<Key, Outage> {
         &self.open
     }

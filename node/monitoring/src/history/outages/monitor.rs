@@ -178,9 +178,9 @@ impl OutageMonitor {
     /// Takes an ended or refused call, or a refused tunnel.
     pub(crate) fn note_ended(&self, record: &CallRecord) {
         let mut disconnect = None;
-        self.note(record, |call, serial| {
+        self.note(record, |call, state| {
             disconnect = call.disconnect();
-            let mut inputs = call.ended(serial);
+            let mut inputs = call.ended(state.serial);
             // A LAC or a CPE that tires of waiting is not at fault.
             inputs.retain(|it| !matches!(it, Input::Failed(failure) if failure.key.kind == Kind::CallsFailing && self.is_mass_redial()));
             inputs
@@ -238,7 +238,7 @@ impl OutageMonitor {
             SessionKind::Site(_) | SessionKind::Ethernet => return,
         };
         let record = CallRecord::of_session(row, None, 0, 0).by(lac.peer, &lac.host_name);
-        self.note(&record, |call, _| call.online(by));
+        self.note(&record, |call, state| call.online(by, |kind| state.detector.has_failures(kind)));
         // A walled garden must not hide that RADIUS rejects everybody.
         if let Some(mark) = row.grant.unverified.as_ref().filter(|mark| !mark.is_outage()) {
             let reason = holdfast_lns::reason::of(mark.why(), &mark.detail);
@@ -273,10 +273,10 @@ impl OutageMonitor {
         self.common.table.published().mass_redial.current().is_some()
     }
 
-    fn note(&self, record: &CallRecord, classify: impl FnOnce(Call<'_>, u64) -> Vec<Input>) {
+    fn note(&self, record: &CallRecord, classify: impl FnOnce(Call<'_>, &State) -> Vec<Input>) {
         let (config, now_s, mut state) = (self.common.config.load(), now_s(), self.state.lock());
         state.serial += 1;
-        let inputs = Call::new(&config, &state.lacs, record).map(|call| classify(call, state.serial));
+        let inputs = Call::new(&config, &state.lacs, record).map(|call| classify(call, &state));
         for input in inputs.into_iter().flatten() {
             state.detector.handle_input(now_s, input);
         }

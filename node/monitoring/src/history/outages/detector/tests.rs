@@ -60,7 +60,10 @@ impl Node {
             record.over_ms = self.now_s * 1_000;
             self.serial += 1;
             let call = Call::new(&self.config, &self.lacs, &record).unwrap();
-            for input in by.map_or_else(|| call.ended(self.serial), |by| call.online(by)) {
+            for input in by.map_or_else(
+                || call.ended(self.serial),
+                |by| call.online(by, |kind| self.detector.has_failures(kind)),
+            ) {
                 self.detector.handle_input(self.now_s, input);
             }
         }
