@@ -14,6 +14,12 @@ const ESCAPE_BYTES: usize = 6;
 /// cannot carry) and a backslash that would start an escape are escaped. The result is not safe for a
 /// terminal: see [`printable`].
 pub fn text(name: &[u8]) -> String {
+    if let Ok(plain) = str::from_utf8(name)
+        && !name.contains(&0)
+        && !name.contains(&b'\\')
+    {
+        return plain.to_owned();
+    }
     let mut text = String::with_capacity(name.len());
     for chunk in name.utf8_chunks() {
         let valid = chunk.valid();

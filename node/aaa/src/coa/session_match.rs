@@ -55,10 +55,7 @@ impl IdentifierHash {
     }
 
     fn of_user(user: &[u8]) -> Option<Self> {
-        match user.iter().any(u8::is_ascii_uppercase) {
-            true => Self::new(attribute::USER_NAME, &user.to_ascii_lowercase()),
-            false => Self::new(attribute::USER_NAME, user),
-        }
+        Self::new(attribute::USER_NAME, &user.to_ascii_lowercase())
     }
 
     /// One kind of hash serves all IPv6 networks, because they rarely begin with the same address.

@@ -1,5 +1,7 @@
 //! Writes RADIUS attributes into a packet, and signs it.
 
+use std::fmt;
+use std::io::{self, Write};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
@@ -21,8 +23,8 @@ pub struct Builder {
 }
 
 /// Omits the attributes, which may contain passwords.
-impl std::fmt::Debug for Builder {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Builder({} octets)", self.octets.len())
     }
 }
@@ -30,7 +32,7 @@ impl std::fmt::Debug for Builder {
 impl Builder {
     /// Starts a packet without attributes.
     pub fn new(code: Code, id: u8) -> Self {
-        let mut octets = Vec::with_capacity(256);
+        let mut octets = Vec::with_capacity(512);
         octets.extend([code.0, id]);
         octets.resize(HEADER, 0);
         Self { octets, message_authenticator: None, too_long: None }
@@ -65,6 +67,13 @@ impl Builder {
     /// Appends a text attribute.
     pub fn text(&mut self, kind: u8, value: &str) -> &mut Self {
         self.octets(kind, value.as_bytes())
+    }
+
+    /// Appends a text attribute of numbers or an address.
+    pub(crate) fn formatted(&mut self, kind: u8, value: fmt::Arguments<'_>) -> &mut Self {
+        let mut text = io::Cursor::new([0; 64]);
+        text.write_fmt(value).expect("two numbers or an address fit");
+        self.octets(kind, &text.get_ref()[..text.position() as usize])
     }
 
     /// Appends an IPv4 address attribute.

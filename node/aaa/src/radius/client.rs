@@ -330,7 +330,7 @@ impl Client {
                 return self.outputs.push_back(Output::Dropped { server, why });
             }
         };
-        let (group, server) = (endpoint.settings.group.clone(), endpoint.settings.address.to_string());
+        let (group, server) = (endpoint.settings.group.clone(), endpoint.name.clone());
         match open.by {
             OutstandingPacketKind::StatusCheck | OutstandingPacketKind::LoginCheck => {
                 endpoint.release(slot);
@@ -458,7 +458,7 @@ impl Client {
     pub fn servers(&self) -> Vec<ServerState> {
         let state = |endpoint: &Endpoint| ServerState {
             group: endpoint.settings.group.clone(),
-            address: endpoint.settings.address.to_string(),
+            address: endpoint.name.clone(),
             purpose: endpoint.settings.purpose,
             health: endpoint.health,
             is_untested: endpoint.health == Health::Alive && endpoint.last_reply.is_none(),
@@ -477,7 +477,7 @@ impl Client {
         };
         self.outputs.push_back(Output::Changed {
             group: endpoint.settings.group.clone(),
-            server: endpoint.settings.address.to_string(),
+            server: endpoint.name.clone(),
             purpose: endpoint.settings.purpose,
             from,
             to: endpoint.health,

@@ -69,6 +69,8 @@ pub struct ServerCounters {
 #[derive(Debug)]
 pub(super) struct Endpoint {
     pub(super) settings: EndpointSettings,
+    /// The address as text, which each reply carries.
+    pub(super) name: String,
     pub(super) health: Health,
     pub(super) counts: ServerCounters,
     pub(super) open: BTreeMap<SocketAndIdentifier, OutstandingPacket>,
@@ -105,6 +107,7 @@ pub(super) struct Endpoint {
 impl Endpoint {
     pub(super) fn new(settings: EndpointSettings) -> Self {
         Self {
+            name: settings.address.to_string(),
             settings,
             health: Health::Alive,
             counts: ServerCounters::default(),

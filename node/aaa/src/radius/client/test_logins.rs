@@ -187,7 +187,7 @@ impl Client {
             let is_slow = |realm| endpoint.tests.as_ref().is_some_and(|tests| tests.hung.is_slow(now, realm));
             TestedServer {
                 group: endpoint.settings.group.clone(),
-                address: endpoint.settings.address.to_string(),
+                address: endpoint.name.clone(),
                 priority: endpoint.settings.priority,
                 is_busy: !endpoint.waiting.realms().all(is_slow) || result.unanswered_for > REPLY_TIMEOUT,
                 ..result

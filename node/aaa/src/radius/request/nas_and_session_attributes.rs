@@ -78,7 +78,7 @@ pub(crate) fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts:
     nas_attributes(packet, nas);
     packet
         .u32(attribute::NAS_PORT, row.nas_port)
-        .text(attribute::NAS_PORT_ID, &format!("{}/{}", facts.tunnel, row.session_id))
+        .formatted(attribute::NAS_PORT_ID, format_args!("{}/{}", facts.tunnel, row.session_id))
         .u32(attribute::NAS_PORT_TYPE, NAS_PORT_TYPE_VIRTUAL)
         .u32(attribute::SERVICE_TYPE, service_type::FRAMED);
     if !row.is_ethernet() {
@@ -89,7 +89,7 @@ pub(crate) fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts:
         .clipped(attribute::CALLING_STATION_ID, &row.calling_number)
         .text(attribute::ACCT_SESSION_ID, &row.acct_session_id);
     if row.tx_speed > 0 {
-        packet.text(attribute::CONNECT_INFO, &format!("{}/{}", row.tx_speed, row.rx_speed));
+        packet.formatted(attribute::CONNECT_INFO, format_args!("{}/{}", row.tx_speed, row.rx_speed));
     }
     access_line::append_attributes(packet, row.line.iter());
     tunnel_attributes(packet, facts);
@@ -110,8 +110,10 @@ fn tunnel_attributes(packet: &mut Builder, facts: &ReportedSessionInfo<'_>) {
     for (kind, address) in
         [(attribute::TUNNEL_CLIENT_ENDPOINT, lac), (attribute::TUNNEL_SERVER_ENDPOINT, local)]
     {
-        let text = address.map(|address| address.to_string()).unwrap_or_default();
-        packet.tagged_octets(kind, NO_TAG, text.as_bytes());
+        // The first character of an address cannot be taken for a tag.
+        if let Some(address) = address {
+            packet.formatted(kind, format_args!("{address}"));
+        }
     }
     packet
         .text(attribute::ACCT_TUNNEL_CONNECTION, facts.row.call_serial.format_into(&mut NumBuffer::new()))
