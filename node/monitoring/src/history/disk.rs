@@ -15,9 +15,8 @@ use std::path::{Path, PathBuf};
 use holdfast_io::atomic_file::TEMP_EXTENSION;
 use holdfast_telemetry::throttled;
 use prost::Message;
-use prost::bytes::Bytes;
 
-use super::CallRecord;
+use super::record::{CallRecord, RecordHead};
 
 pub(crate) use retention::PRUNE_INTERVAL;
 pub(super) use retention::Retention;
@@ -114,10 +113,12 @@ impl HistoryFiles {
     }
 }
 
-/// Reads all intact records, the newest first.
-pub(crate) fn newest_first(dir: &Path, mut take: impl FnMut(&CallRecord)) -> io::Result<()> {
-    // There may be millions of records, so reuse one allocation and decode directly from the file's buffer.
-    let mut record = CallRecord::default();
+/// Reads the selected intact records, the newest first.
+pub(super) fn newest_first(
+    dir: &Path,
+    is_selected: impl Fn(&RecordHead) -> bool,
+    mut take: impl FnMut(&CallRecord),
+) -> io::Result<()> {
     for (number, _) in files(dir)?.into_iter().rev() {
         let text = match fs::read(path(dir, number)) {
             Ok(text) => text,
@@ -125,12 +126,10 @@ pub(crate) fn newest_first(dir: &Path, mut take: impl FnMut(&CallRecord)) -> io:
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(error),
         };
-        let text = Bytes::from(text);
-        for octets in Vec::from_iter(records(&text)).into_iter().rev() {
-            record.clear();
-            if record.merge(text.slice_ref(octets)).is_ok() {
-                take(&record);
-            }
+        let selected =
+            records(&text).filter(|body| RecordHead::decode(*body).is_ok_and(|it| is_selected(&it)));
+        for body in Vec::from_iter(selected).into_iter().rev() {
+            CallRecord::decode(body).iter().for_each(&mut take);
         }
     }
     Ok(())
@@ -258,9 +257,13 @@ mod tests {
 
     pub(super) fn users(dir: &Path) -> Vec<String> {
         let mut users = Vec::new();
-        newest_first(dir, |record| {
-            users.push(String::from_utf8(record.user.clone()).expect("valid UTF-8"));
-        })
+        newest_first(
+            dir,
+            |_| true,
+            |record| {
+                users.push(String::from_utf8(record.user.clone()).expect("valid UTF-8"));
+            },
+        )
         .expect("the history is readable");
         users
     }
@@ -298,7 +301,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         fs::write(dir.path().join("0000000001"), stored).expect("written");
         let mut calls = Vec::new();
-        newest_first(dir.path(), |call| calls.push(call.clone())).expect("the history is readable");
+        newest_first(dir.path(), |_| true, |call| calls.push(call.clone())).expect("the history is readable");
         let oldest = CallRecord {
             lasted_ms: 1_000,
             online_ms: 1_000,
@@ -348,7 +351,7 @@ mod tests {
             assert_eq!(indexed_users(dir), expected, "offset {offset}");
             let is_kept = fs::read(path(dir, 1)).expect("there") == damaged;
             assert_eq!(is_kept, lost != Some("cyd"), "only a torn tail is truncated: offset {offset}");
-            disk.retain(|_| true).expect("room");
+            disk.retain(|_| true, |_| true).expect("room");
             assert_eq!(users(dir), expected, "after a rewrite: offset {offset}");
         }
     }

@@ -278,7 +278,7 @@ mod tests {
         // The file keeps its inode and its length, as it may after two rewrites.
         let (file, kept) = (disk::path(dir.path(), 1), dir.path().join("kept"));
         fs::hard_link(&file, &kept).expect("a link");
-        disk.retain(|record| record.over_ms != 20_007).expect("room");
+        disk.retain(|head| head.over_ms == 20_007, |_| false).expect("room");
         disk.append(&calls(40_007..40_008)).expect("room");
         assert_eq!(fs::metadata(&kept).expect("there").len(), fs::copy(&file, &kept).expect("room"));
         fs::rename(&kept, &file).expect("there");

@@ -85,6 +85,17 @@ pub struct CallRecord {
     pub order: Option<CallOrder>,
 }
 
+/// The fields of a [`CallRecord`] that select it for deletion. Decoding them is several times faster.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct RecordHead {
+    #[prost(uint64, tag = "1")]
+    pub over_ms: u64,
+    #[prost(bytes = "vec", tag = "4")]
+    pub user: Vec<u8>,
+    #[prost(enumeration = "Why", tag = "13")]
+    pub why: i32,
+}
+
 /// The place of a call among all others, which is the same on every member.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct CallOrder {
@@ -119,10 +130,7 @@ impl CallRecord {
             ipv6_address: ipv6::addresses(row)
                 .next()
                 .map_or_else(Vec::new, |address| address.octets().to_vec()),
-            routes: route_sync::framed_routes(row)
-                .chain(ipv6::further_prefixes(&row.grant).map(IpNet::V6))
-                .map(octets_of_net)
-                .collect(),
+            routes: routes(row).map(octets_of_net).collect(),
             session: row.acct_session_id.clone(),
             is_line: kind.site().is_some(),
             mru: ppp.map_or(0, |ppp| ppp.peer_mru),
@@ -218,6 +226,13 @@ impl CallRecord {
             .chain(self.routes.iter().filter_map(route))
     }
 
+    /// [`Self::networks`] of a session, without the cost of its record.
+    pub fn networks_of(row: &SessionRow) -> impl Iterator<Item = IpNet> {
+        let address = row.grant.ipv4_address().map(|address| IpAddr::V4(address).into());
+        let prefixes = ipv6::first_prefixes(&row.grant).into_iter().flatten().map(IpNet::V6);
+        address.into_iter().chain(prefixes).chain(routes(row))
+    }
+
     /// The LAC's IP address.
     pub fn lac_address(&self) -> Option<IpAddr> {
         ip(&self.lac_address)
@@ -231,6 +246,10 @@ impl CallRecord {
             Ipv6Net::new(Ipv6Addr::from(address), *length).ok()
         })
     }
+}
+
+fn routes(row: &SessionRow) -> impl Iterator<Item = IpNet> {
+    route_sync::framed_routes(row).chain(ipv6::further_prefixes(&row.grant).map(IpNet::V6))
 }
 
 fn octets(address: IpAddr) -> Vec<u8> {

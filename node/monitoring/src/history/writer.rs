@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use holdfast_accounting::CounterCheckpoint;
 use holdfast_accounting::undelivered;
+use holdfast_api::support::is_same_user;
 use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_cluster::replica::Replica;
 use holdfast_config::Config;
@@ -30,6 +31,7 @@ use tokio::sync::mpsc::Receiver;
 use super::disk::{HistoryFiles, PRUNE_INTERVAL, Retention};
 use super::index::{HistoryBlockIndex, TERMS_BYTES_MAX};
 use super::outages::OutageMonitor;
+use super::record::RecordHead;
 use super::search::{HistoryReader, UserCalls};
 use super::table_erasure::CompactionScheduler;
 use super::{CallOrder, CallRecord, disk, offline_log, refusal_deduplication, table_backup_search};
@@ -407,8 +409,11 @@ impl HistoryWriter {
 
     fn delete_calls(&mut self, user: &[u8]) -> io::Result<u64> {
         let mut calls = UserCalls::new(user);
-        disk::newest_first(&self.dir, |record| calls.learn(record))?;
-        self.disk()?.retain(|record| {
+        let is_named = |head: &RecordHead| is_same_user(user, &head.user);
+        disk::newest_first(&self.dir, is_named, |record| calls.learn(record))?;
+        let may_concern =
+            |head: &RecordHead| is_named(head) || head.user.is_empty() || head.why() == Why::AddressInUse;
+        self.disk()?.retain(may_concern, |record| {
             let keep = !calls.includes(record);
             if keep && names_as_holder(record, user) {
                 record.detail.clear();

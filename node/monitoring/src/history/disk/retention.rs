@@ -8,9 +8,10 @@ use holdfast_io::atomic_file;
 use prost::Message;
 
 use super::{
-    FILE_MAGIC, HistoryFiles, RECORD_HEADER_BYTES, decode_end_time_ms, files, frame, framed, path, records,
+    FILE_MAGIC, HistoryFiles, RECORD_HEADER_BYTES, decode_end_time_ms, files, framed, intact_frames, path,
+    records,
 };
-use crate::history::CallRecord;
+use crate::history::record::{CallRecord, RecordHead};
 
 /// An expired record may stay in its file for this long, so that the file is not rewritten for each one.
 const EXPIRY_DELAY_MS: u64 = 30 * 60 * 1000;
@@ -51,38 +52,52 @@ impl HistoryFiles {
                 .oldest(number)?
                 .is_some_and(|oldest| oldest.saturating_add(EXPIRY_DELAY_MS) < expired_before)
             {
-                outcome =
-                    outcome.and(self.rewrite(number, |record| record.over_ms >= expired_before).map(drop));
+                outcome = outcome
+                    .and(self.rewrite(number, |head| head.over_ms < expired_before, |_| false).map(drop));
             }
         }
         outcome
     }
 
-    /// Passes every record to `keep`, which may edit it, and deletes those for which it returns false.
+    /// Passes each selected record to `keep`, which may edit it, and deletes those for which it returns false.
     /// Returns the number of deleted records.
-    pub fn retain(&mut self, keep: impl Fn(&mut CallRecord) -> bool) -> io::Result<u64> {
+    pub(in crate::history) fn retain(
+        &mut self,
+        is_selected: impl Fn(&RecordHead) -> bool,
+        keep: impl Fn(&mut CallRecord) -> bool,
+    ) -> io::Result<u64> {
         let files = files(&self.dir)?.into_iter();
-        files.map(|(number, _)| self.rewrite(number, &keep)).sum()
+        files.map(|(number, _)| self.rewrite(number, &is_selected, &keep)).sum()
     }
 
     /// Applies [`Self::retain`] to one file. Damaged records are deleted too, because their user cannot be
     /// determined.
-    fn rewrite(&mut self, number: u64, keep: impl Fn(&mut CallRecord) -> bool) -> io::Result<u64> {
+    fn rewrite(
+        &mut self,
+        number: u64,
+        is_selected: impl Fn(&RecordHead) -> bool,
+        keep: impl Fn(&mut CallRecord) -> bool,
+    ) -> io::Result<u64> {
         let path = path(&self.dir, number);
         let old = fs::read(&path)?;
         let (mut new, mut deleted, mut oldest_ms) = (FILE_MAGIC.to_vec(), 0, None);
-        for octets in records(&old) {
-            let Ok(original) = CallRecord::decode(octets) else {
-                continue;
-            };
-            let mut record = original.clone();
-            if !keep(&mut record) {
-                deleted += 1;
-                continue;
+        new.reserve(old.len());
+        for (_, frame) in intact_frames(&old, FILE_MAGIC.len()) {
+            let body = &frame[RECORD_HEADER_BYTES..];
+            let Ok(head) = RecordHead::decode(body) else { continue };
+            let mut edited = None;
+            if is_selected(&head) {
+                let Ok(original) = CallRecord::decode(body) else { continue };
+                let mut record = original.clone();
+                if !keep(&mut record) {
+                    deleted += 1;
+                    continue;
+                }
+                edited = (record != original).then(|| framed(&record));
             }
-            oldest_ms = Some(record.over_ms.min(oldest_ms.unwrap_or(u64::MAX)));
+            oldest_ms = Some(head.over_ms.min(oldest_ms.unwrap_or(u64::MAX)));
             // An unchanged record is copied as is, which preserves fields added by a later release.
-            new.extend(if record == original { frame(octets) } else { framed(&record) });
+            new.extend_from_slice(edited.as_deref().unwrap_or(frame));
         }
         if oldest_ms.is_none() {
             self.remove(number)?;
@@ -176,7 +191,7 @@ mod tests {
         let mut damaged = fs::read(path(dir, 1)).expect("there");
         damaged[FILE_MAGIC.len() + framed(&record(0, "ben")).len() + 2] ^= 1;
         fs::write(path(dir, 1), damaged).expect("room");
-        assert_eq!(disk.retain(|record| record.user != b"ada").expect("room"), 4);
+        assert_eq!(disk.retain(|head| head.user == b"ada", |_| false).expect("room"), 4);
         assert!(!is_on_disk(dir, "ada"));
         disk.append(&[record(5 * DAY_MS, "cyd")]).expect("append succeeds");
         assert_eq!(users(dir).len(), 6);
