@@ -9,9 +9,7 @@ use holdfast_api::{HolderReport, Tenure, UnverifiedLogin};
 use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_lns::rows::ipv6;
 use holdfast_monitoring::history::{CallRecord, HistoryReader};
-use holdfast_table::forwarding::route_sync;
 use holdfast_telemetry::names;
 use ipnet::IpNet;
 
@@ -41,9 +39,9 @@ pub(crate) fn find(
     let (published, now) = (shared.table.published(), clock::unix());
     let address = address.to_canonical();
     let mut search = AddressHolderSearch::new(address, at_unix_s, now.as_secs());
-    for (ids @ (tunnel, _), row) in
-        shared.directory.select(usize::MAX, |_, facts| may_have(&facts.row, address))
-    {
+    let has_address =
+        |row: &SessionRow| row.is_open() && CallRecord::networks_of(row).any(|net| net.contains(&address));
+    for (ids @ (tunnel, _), row) in shared.directory.select(usize::MAX, |_, facts| has_address(&facts.row)) {
         let row = shared.config.load().login.routed(&row);
         let mut record = CallRecord::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;
@@ -61,15 +59,6 @@ pub(crate) fn find(
         }
     })?;
     Ok(search.report)
-}
-
-/// Saves building a record of every session.
-fn may_have(row: &SessionRow, address: IpAddr) -> bool {
-    let prefixes = ipv6::prefixes(&row.grant).map(|(_, net)| IpNet::V6(net));
-    let mut networks = prefixes.chain(route_sync::framed_routes(row));
-    row.is_open()
-        && (row.grant.ipv4_address().is_some_and(|own| own == address)
-            || networks.any(|net| net.contains(&address)))
 }
 
 impl AddressHolderSearch {

@@ -43,24 +43,18 @@ impl RealmView {
         self.realms.includes(&names::bytes(user), "")
     }
 
-    /// Lists the sessions that match the search text `find`, or else those of `user`, or else all.
+    /// Lists the sessions of the realms that match.
     pub async fn sessions(
         &self,
-        find: Option<&str>,
-        user: Option<&str>,
+        search: Search,
         order: Option<Order>,
         after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<SessionInfo>, ApiError> {
-        let realms = Some(self.realms.clone());
+        let search = Search { realms: Some(self.realms.clone()), ..search };
         let page = match order {
-            None => {
-                let search = Search { find: find.map(str::to_owned), user: user.map(str::to_owned), realms };
-                self.backend.search_page(search, after, limit).await?
-            }
-            Some(order) => {
-                Page { items: self.backend.rank(find, user, realms, order, limit).await?, after: None }
-            }
+            None => self.backend.search_page(search, after, limit).await?,
+            Some(order) => Page { items: self.backend.rank(search, order, limit).await?, after: None },
         };
         Ok(Page { items: self.all_redacted(page.items), after: page.after })
     }
@@ -84,7 +78,8 @@ impl RealmView {
 
     /// Ends all sessions of a user, and returns their number.
     pub async fn disconnect_user(&self, user: &str) -> Result<u64, ApiError> {
-        let found = self.backend.with_sessions(None, Some(user), Some(self.realms.clone()), |_, found| found);
+        let search = Search { find: None, user: Some(user.to_owned()), realms: Some(self.realms.clone()) };
+        let found = self.backend.with_sessions(search, |_, found| found);
         let mut ended = 0;
         for ((tunnel, session), _) in found.await? {
             let id = TunnelOrSessionId::Session(tunnel, session);

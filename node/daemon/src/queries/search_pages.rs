@@ -21,7 +21,7 @@ const RESULTS_MAX: usize = 16;
 
 /// The sessions that match the text `find`, or else those of `user`, or else all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Search {
+pub struct Search {
     pub find: Option<String>,
     pub user: Option<String>,
     pub realms: Option<RealmFilter>,
@@ -53,7 +53,7 @@ impl RecentSearches {
 
 impl NodeBackend {
     /// A page of the sessions that match, in the order of their IDs.
-    pub(crate) async fn search_page(
+    pub async fn search_page(
         &self,
         search: Search,
         after: Option<TunnelOrSessionId>,
@@ -63,17 +63,11 @@ impl NodeBackend {
         let matches = match after.and_then(|_| recent.get(now, &search)) {
             Some(matches) => matches,
             None => {
-                let found = self.with_sessions(
-                    search.find.as_deref(),
-                    search.user.as_deref(),
-                    search.realms.clone(),
-                    |_, found| {
-                        let mut matches =
-                            Vec::from_iter(found.iter().map(|(ids, row)| (*ids, row.created_ms)));
-                        matches.sort_unstable();
-                        Matches::from(matches)
-                    },
-                );
+                let found = self.with_sessions(search.clone(), |_, found| {
+                    let mut matches = Vec::from_iter(found.iter().map(|(ids, row)| (*ids, row.created_ms)));
+                    matches.sort_unstable();
+                    Matches::from(matches)
+                });
                 let matches = found.await?;
                 recent.put(now, search, (matches.len() >= limit).then(|| matches.clone()));
                 matches

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use holdfast_aaa::policy::stored_names;
 use holdfast_api::{ApiError, ErrorCode, Page, SessionInfo, SessionSelection, TunnelOrSessionId};
+use holdfast_cluster::records::SessionRow;
 use holdfast_config::{Config, DEFAULT_VRF};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_lns::rows::ipv6::{self, PrefixKind};
-use holdfast_table::forwarding::route_sync;
+use holdfast_lns::rows::ipv6::PrefixKind;
+use holdfast_monitoring::history::CallRecord;
 use holdfast_telemetry::names;
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::IpNet;
 
 use super::placement::Placement;
 use super::search::FoundSession;
@@ -54,6 +55,7 @@ impl NodeBackend {
                 .map(|((tunnel, session), _)| TunnelOrSessionId::Session(*tunnel, *session));
             let (shared, selector) = (self.shared.clone(), selector.clone());
             let matching = why::blocking(move || {
+                holdfast_lns::rows::prefetch(rows.iter().map(|(_, row)| row));
                 rows.retain(|session| selector.matches(&shared, session));
                 Ok(rows)
             });
@@ -95,17 +97,26 @@ impl Selector {
     }
 
     fn matches(&self, shared: &NodeHandles, ((tunnel, _), row): &FoundSession) -> bool {
-        let Some(placement) = Placement::of(shared, &self.config, *tunnel, row) else { return false };
-        let (wanted, is_switched) = (&self.selection, placement.switched_by.is_some());
-        let is_in =
-            |vrf: &str| !is_switched && row.grant.vrf.as_ref().map_or(DEFAULT_VRF, |own| &own.name) == vrf;
-        let own = || {
-            let address = row.grant.ipv4_address().map(|address| IpNet::V4(Ipv4Net::from(address)));
-            address
-                .into_iter()
-                .chain(ipv6::prefixes(&row.grant).map(|(_, net)| net.into()))
-                .chain(route_sync::framed_routes(row))
+        // The placement costs the most, so it comes last.
+        self.matches_row(row)
+            && Placement::of(shared, &self.config, *tunnel, row).is_some_and(|it| self.matches_placement(&it))
+    }
+
+    fn matches_placement(&self, placement: &Placement) -> bool {
+        let wanted = &self.selection;
+        let is_other_kind = match placement.switched_by {
+            // A switched session has no VRF and no networks here.
+            Some(_) => wanted.local || wanted.vrf.is_some() || !self.networks.is_empty(),
+            None => wanted.switched,
         };
+        !is_other_kind
+            && wanted.lac_profile.as_ref().is_none_or(|name| placement.lac == *name)
+            && (!wanted.placed_elsewhere || placement.is_outdated())
+    }
+
+    fn matches_row(&self, row: &SessionRow) -> bool {
+        let wanted = &self.selection;
+        let is_in = |vrf: &str| row.grant.vrf.as_ref().map_or(DEFAULT_VRF, |own| &own.name) == vrf;
         let realm = row.user().and_then(|user| self.config.login.realm_of(user));
         wanted.vrf.as_deref().is_none_or(is_in)
             && wanted
@@ -115,12 +126,9 @@ impl Selector {
             && wanted.realm.as_ref().is_none_or(|name| {
                 realm.is_some_and(|own| names::eq_folded(own, name.trim_prefix('@').as_bytes()))
             })
-            && wanted.lac_profile.as_ref().is_none_or(|name| placement.lac == *name)
-            && !(if is_switched { wanted.local } else { wanted.switched })
-            && (!wanted.placed_elsewhere || placement.is_outdated())
-            && self
-                .networks
-                .iter()
-                .all(|(vrf, nets)| is_in(vrf) && own().any(|own| nets.iter().any(|net| net.contains(&own))))
+            && self.networks.iter().all(|(vrf, nets)| {
+                is_in(vrf)
+                    && CallRecord::networks_of(row).any(|own| nets.iter().any(|net| net.contains(&own)))
+            })
     }
 }

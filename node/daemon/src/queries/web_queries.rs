@@ -4,10 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use holdfast_api::support::RealmFilter;
-use holdfast_api::{
-    ApiError, Condition, ErrorCode, LacInfo, Page, SessionInfo, TunnelOrSessionId, WhyReport,
-};
+use holdfast_api::{ApiError, Condition, ErrorCode, LacInfo, SessionInfo, TunnelOrSessionId, WhyReport};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::names;
@@ -95,32 +92,20 @@ impl NodeBackend {
         .await
     }
 
-    /// A page of the sessions that match a search text, in the order of their IDs.
-    pub async fn find_page(
-        &self,
-        query: &str,
-        after: Option<TunnelOrSessionId>,
-        limit: usize,
-    ) -> Result<Page<SessionInfo>, ApiError> {
-        self.search_page(Search { find: Some(query.to_owned()), ..Search::default() }, after, limit).await
-    }
-
     /// Selects sessions and does `work` with them, on a thread that may block.
     pub(super) async fn with_sessions<T: Send + 'static>(
         &self,
-        query: Option<&str>,
-        user: Option<&str>,
-        realms: Option<RealmFilter>,
+        Search { find, user, realms }: Search,
         work: impl FnOnce(&Self, Vec<FoundSession>) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let search = match query {
+        let search = match find.as_deref() {
             Some(query) => Some((
                 why::parse_search_text(query)?.within(realms.clone()),
                 why::find_connecting_calls(&self.shared, query).await?,
             )),
             None => None,
         };
-        let (node, user) = (self.clone(), user.map(names::bytes));
+        let (node, user) = (self.clone(), user.as_deref().map(names::bytes));
         self.update_counters().await;
         why::blocking(move || {
             let found = match search {

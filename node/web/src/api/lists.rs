@@ -7,6 +7,7 @@ use holdfast_api::{
     EthernetInfo, LacInfo, Page, SessionInfo, SessionSelection, SiteInfo, TunnelInfo, TunnelOrSessionId,
     WorstLine,
 };
+use holdfast_daemon::queries::search_pages::Search;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
@@ -81,6 +82,7 @@ async fn sessions(
     if (user.is_some() && query.find.is_some()) || (query.sort.is_some() && query.after.is_some()) {
         return Err(RequestFailure::bad_request("user cannot be combined with find, nor sort with after"));
     }
+    let search = Search { find: query.find.clone(), user: query.user.clone(), realms: None };
     let page = match (realms, &query.find, query.sort) {
         (None, None, None) if user.is_none() && !selection.is_empty() => {
             backend.select(&selection, query.after, limit).await?
@@ -90,12 +92,10 @@ async fn sessions(
                 "a selector cannot be combined with user, find, sort or a reseller's token",
             ));
         }
-        (Some(view), who, order) => view.sessions(who.as_deref(), user, order, query.after, limit).await?,
+        (Some(view), _, order) => view.sessions(search, order, query.after, limit).await?,
         (None, None, None) => backend.sessions(user, query.after, limit).await?,
-        (None, Some(who), None) => backend.find_page(who, query.after, limit).await?,
-        (None, who, Some(order)) => {
-            Page { items: backend.rank(who.as_deref(), user, None, order, limit).await?, after: None }
-        }
+        (None, Some(_), None) => backend.search_page(search, query.after, limit).await?,
+        (None, _, Some(order)) => Page { items: backend.rank(search, order, limit).await?, after: None },
     };
     // A program that polls the whole list in large pages would flood the log.
     if user.is_some() || query.find.is_some() || page.items.len() <= LIMIT_DEFAULT {

@@ -18,6 +18,7 @@ use holdfast_api::{
 };
 use holdfast_config::Role;
 use holdfast_daemon::queries::call_events::{CallEvents, CallNotification, EventId};
+use holdfast_daemon::queries::search_pages::Search;
 use holdfast_telemetry::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -323,7 +324,8 @@ async fn trace(
     };
     let mut lines = web.backend().trace(request, Duration::from_secs(seconds)).await?;
     // A quiet session adds no line to the trace, but it is being watched.
-    audit.accessed(&web.backend().find_page(&query.who, None, AUDITED_MAX).await?.items[..]);
+    let search = Search { find: Some(query.who.clone()), ..Search::default() };
+    audit.accessed(&web.backend().search_page(search, None, AUDITED_MAX).await?.items[..]);
     Ok(stream.run(slot, |events| async move {
         let mut audited = HashSet::new();
         while let Some(line) = lines.recv().await {
