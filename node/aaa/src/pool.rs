@@ -85,6 +85,8 @@ struct Pool {
     config: PoolConfig,
     /// The addresses that can be allocated, which excludes held, fixed and reserved addresses.
     free: FreeAddresses,
+    /// How many of its addresses are held. Counting them each second would stall logins.
+    in_use: u64,
     /// Number of allocations that failed because the pool was exhausted.
     exhausted: u64,
     /// The pool's prefixes in earlier configurations, including those that a reload has removed.
@@ -192,6 +194,7 @@ impl Pools {
         let pool = |config: &&PoolConfig| Pool {
             config: (*config).clone(),
             free: self.build_free_list(config),
+            in_use: entries_in_pool(&self.held, config).count() as u64,
             exhausted: earlier(&config.name).map_or(0, |pool| pool.exhausted),
             former: earlier(&config.name).map_or_else(Vec::new, Pool::all_prefixes),
         };
@@ -426,6 +429,13 @@ impl Pools {
         self.pools.iter().map(|pool| self.pool_status(pool, now)).collect()
     }
 
+    /// Whether all addresses of a pool that is not being drained are in use.
+    pub fn has_full_pool(&self) -> bool {
+        self.pools
+            .iter()
+            .any(|pool| !pool.config.drain && (1..=pool.in_use).contains(&self.size(&pool.config)))
+    }
+
     /// Returns the user's previous address, if it is in this pool and still available.
     fn last_address(&self, position: usize, user: &str) -> Option<Ipv4Addr> {
         let address = *self.last.get(&self.users.key(user))?;
@@ -458,8 +468,9 @@ impl Pools {
 
     /// Assigns an address to `holder`, replacing any previous holder.
     fn hold(&mut self, address: Ipv4Addr, holder: AddressOwner) {
-        let released = self.released.remove(&address);
+        let (released, before) = (self.released.remove(&address), self.held.insert(address, holder));
         if let Some(pool) = self.pool_of(address) {
+            pool.in_use += u64::from(before.is_none());
             match &released {
                 Some(released) => pool.free.remove_released(released.rest, address),
                 None => pool.free.take(address),
@@ -470,9 +481,7 @@ impl Pools {
         {
             self.last.remove(&user);
         }
-        if let Some(AddressOwner { hold: AssignmentState::Reserved(reservation), .. }) =
-            self.held.insert(address, holder)
-        {
+        if let Some(AddressOwner { hold: AssignmentState::Reserved(reservation), .. }) = before {
             self.reservations.remove(&(reservation.since, address));
         }
     }
@@ -490,8 +499,11 @@ impl Pools {
         }
         self.released.insert(address, ReleasedAddress { rest, user });
         let is_dynamic = self.is_dynamic(address);
-        if let Some(pool) = self.pool_of(address).filter(|_| is_dynamic) {
-            pool.free.add_released(rest, address);
+        if let Some(pool) = self.pool_of(address) {
+            pool.in_use -= 1;
+            if is_dynamic {
+                pool.free.add_released(rest, address);
+            }
         }
     }
 
@@ -520,8 +532,7 @@ impl Pools {
 
     /// Counts the assigned addresses that are in no pool: fixed addresses, and those of removed prefixes.
     pub fn outside(&self) -> u64 {
-        let inside = self.pools.iter().map(|pool| entries_in_pool(&self.held, &pool.config).count());
-        self.held.len().saturating_sub(inside.sum()) as u64
+        (self.held.len() as u64).saturating_sub(self.pools.iter().map(|pool| pool.in_use).sum())
     }
 
     /// Counts the assigned addresses in prefixes that were removed from the pool.
@@ -544,7 +555,7 @@ impl Pools {
             prefixes: pool.config.prefixes.iter().map(Ipv4Net::to_string).collect(),
             gateway: pool.config.gateway.to_string(),
             size: self.size(&pool.config),
-            in_use: entries_in_pool(&self.held, &pool.config).count() as u64,
+            in_use: pool.in_use,
             leaving: self.count_in_removed_prefixes(pool),
             draining: pool.config.drain,
             resting: entries_in_pool(&self.released, &pool.config)

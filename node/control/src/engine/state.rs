@@ -142,6 +142,11 @@ impl UsersPoliciesAndPools {
         self.lock_pools().values().flat_map(|pools| pools.status(now)).collect()
     }
 
+    /// See [`Pools::has_full_pool`].
+    pub fn has_full_pool(&self) -> bool {
+        self.lock_pools().values().any(Pools::has_full_pool)
+    }
+
     /// The usage of the IPv6 pools of all VRFs.
     pub fn prefix_status(&self, now: Duration) -> Vec<PrefixPoolStatus> {
         self.lock_prefixes().values().flat_map(|pools| pools.status(now)).collect()

@@ -38,6 +38,23 @@ fn draining_pool_keeps_existing_addresses_and_assigns_no_new_ones() {
 }
 
 #[test]
+fn pool_is_full_while_all_its_addresses_are_held() {
+    let small = || pool("p", &["10.0.0.0/31"], "10.9.0.1");
+    let mut pools = Pools::new(&[small()], &[]);
+    let ada = reserve_from(&mut pools, None, "ada").unwrap();
+    pools.confirm(ada, "ada", key(1));
+    assert!(!pools.has_full_pool(), "a confirmed reservation counts once");
+    let bob = reserve_from(&mut pools, None, "bob").unwrap();
+    assert!(pools.has_full_pool());
+    pools.configure(&[PoolConfig { drain: true, ..small() }], &[]);
+    assert!(!pools.has_full_pool());
+    pools.configure(&[small()], &[]);
+    assert!(pools.has_full_pool());
+    pools.cancel(bob);
+    assert_eq!((pools.has_full_pool(), pools.status(T(0))[0].in_use), (false, 1));
+}
+
+#[test]
 fn allocation_fails_if_all_pools_are_draining() {
     let drained = PoolConfig { drain: true, ..pool("p", &["10.0.0.0/29"], "10.0.0.1") };
     let mut pools = Pools::new(&[drained], &[]);

@@ -54,8 +54,7 @@ pub(super) fn take(shared: &NodeHandles) -> (Census, BTreeMap<TunnelId, CallReco
 fn exhausted(shared: &NodeHandles) -> BTreeSet<Key> {
     let config = shared.config.load();
     let is_full = shared.engine.all_calls_refused().any(|why| why == CallRefusal::NodeSessions);
-    let pools = shared.engine.subscribers.pool_status(clock::since_boot());
-    let has_full_pool = pools.iter().any(|pool| !pool.draining && pool.size > 0 && pool.in_use >= pool.size);
+    let has_full_pool = shared.engine.subscribers.has_full_pool();
     let mut keys = BTreeSet::new();
     for lac in &config.lacs {
         let is_at_limit =
