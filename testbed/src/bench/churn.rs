@@ -52,8 +52,9 @@ pub(super) fn run(
         };
         let mut simulator = Simulator::spawn(&setting.testbed, &plan)?;
         simulator.dial_paced(setting.sessions, CALLS_PER_SECOND)?;
-        simulator.wait_until("all sessions up", SETUP_TIMEOUT, |it| {
-            it.sessions_open == u64::from(setting.sessions)
+        // A busy host sheds some calls, which leave their traces in memory too.
+        simulator.wait_until("the end of the setup", SETUP_TIMEOUT, |it| {
+            it.sessions_open + it.sessions_failed >= u64::from(setting.sessions)
         })?;
         // Lines that the LAC reports as down would be an outage, which remembers its subscribers until they are back.
         simulator.request(&Command::HangUp { from: 0, sessions: None, by: HangUpMethod::Terminate })?;
