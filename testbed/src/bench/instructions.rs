@@ -1,5 +1,5 @@
-//! `bench --instructions`: what one call costs in user space, counted by callgrind. Unlike times, the counts
-//! repeat on a busy host.
+//! `bench --instructions`: what one call costs in user space, counted by callgrind. Unlike times, the ratio
+//! to a baseline repeats on a busy host.
 
 use std::path::Path;
 use std::process::Command;
