@@ -261,9 +261,7 @@ impl Tunnel {
                 self.restarting.remove(&session);
             }
             SessionRequest::Put { serial, mut row, replaces, inherits } => {
-                if self.has_additions(session) {
-                    self.complete_row(session, Arc::make_mut(&mut row));
-                }
+                self.complete_row(session, &mut row);
                 self.call_setups.put(session, &row);
                 for inherited in inherits {
                     self.changes.extend(inherited.steps(&row).map(|step| put(step, None)));
@@ -359,16 +357,7 @@ impl Tunnel {
             .min()
     }
 
-    /// Returns the next command.
-    pub fn poll_output(&mut self) -> Option<Command> {
-        let command = self.commands.pop_front();
-        if command.is_none() {
-            self.free_empty_queues();
-        }
-        command
-    }
-
-    /// Returns all commands at once.
+    /// Returns the commands to carry out.
     pub fn take_output(&mut self) -> VecDeque<Command> {
         let commands = std::mem::take(&mut self.commands);
         self.free_empty_queues();

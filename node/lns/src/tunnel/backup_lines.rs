@@ -1,7 +1,6 @@
 //! Stores which of a customer's lines are silent, or have unequal delays.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use holdfast_cluster::limits::SESSION_CHANGES_MAX;
 use holdfast_cluster::records::LineMarks;
@@ -29,7 +28,7 @@ impl Tunnel {
                 mark(&mut marks);
                 if marks != stored.marks {
                     self.line_marks.insert(id, marks);
-                    let mut row = Arc::unwrap_or_clone(stored);
+                    let mut row = stored;
                     self.complete_row(id, &mut row);
                     self.changes.push_back(put(row, None));
                 }

@@ -2,6 +2,7 @@
 //! rows.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use holdfast_cluster::records::{SessionRow, SessionState, TunnelState};
 use holdfast_dataplane::sequence::ETHERNET_BLOCK;
@@ -120,7 +121,9 @@ impl Tunnel {
 
     fn open_from(&mut self, now: Now, session: SessionId, mut row: SessionRow, first_number: u64) {
         ethernet::open(now, &mut row);
-        self.complete_row(session, &mut row);
+        let mut completed = Arc::new(row);
+        self.complete_row(session, &mut completed);
+        let mut row = Arc::unwrap_or_clone(completed);
         self.call_setups.put(session, &row);
         // A node starts numbering at the first `sequence_reserved` that it sees. So store the starting point
         // first, and reserve a block in a second row.

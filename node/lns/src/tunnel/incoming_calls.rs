@@ -61,8 +61,8 @@ impl Tunnel {
             self.commands.push_back(Command::CallAdmitted(session));
         }
         self.add_call(session, &mut row);
+        let mut row = Arc::new(row);
         self.complete_row(session, &mut row);
-        let row = Arc::new(row);
         self.waiting.insert(session, row.clone());
         self.changes.push_back(put(row, None));
     }
@@ -95,8 +95,8 @@ impl Tunnel {
             self.on_circuit_connected(now, session, Arc::unwrap_or_clone(shared));
             return None;
         }
-        self.complete_row(session, row);
-        self.call_setups.put(session, row);
+        self.complete_row(session, &mut shared);
+        self.call_setups.put(session, &shared);
         let proxy = (!iccn.proxy.is_empty()).then(|| Box::new(iccn.proxy.clone()));
         self.changes.push_back(put(shared.clone(), None));
         Some(Command::StartSession { session, row: shared, proxy })

@@ -14,7 +14,7 @@ use holdfast_protocol::{Connection, SessionId, Settings};
 use super::{RestoreParams, Tunnel, put};
 use crate::rows::ethernet::PseudowireSettings;
 use crate::rows::v3::{self, CookieLength};
-use crate::{Now, rows};
+use crate::{Now, access_line, rows};
 
 /// The settings of an L2TPv3 tunnel that a reload can change.
 #[derive(Clone, Debug, Default)]
@@ -103,28 +103,25 @@ impl Tunnel {
         })
     }
 
-    /// Adds what only the tunnel changes to a row that is about to be proposed.
-    pub(super) fn complete_row(&mut self, session: SessionId, row: &mut SessionRow) {
-        self.add_speeds(session, row);
-        row.marks = self.line_marks.get(&session).copied().unwrap_or(row.marks);
+    /// Adds what only the tunnel changes to a row that is about to be proposed. Most rows need nothing, and are
+    /// not copied.
+    pub(super) fn complete_row(&mut self, session: SessionId, row: &mut Arc<SessionRow>) {
+        if let Some(speeds) = self.speeds.get(&session) {
+            access_line::update(Arc::make_mut(row), *speeds);
+        }
+        if let Some(marks) = self.line_marks.get(&session) {
+            Arc::make_mut(row).marks = *marks;
+        }
         if let Some(wire) = self.connection.pseudowire(session)
             && row.check_encoding().is_ok()
         {
-            v3::store_pseudowire(row, wire);
-            self.pseudowires.rows.insert(session, Arc::new(row.clone()));
+            v3::store_pseudowire(Arc::make_mut(row), wire);
+            self.pseudowires.rows.insert(session, row.clone());
         }
     }
 
-    /// Whether [`Self::complete_row`] may change a row of this session, which must then be copied.
-    pub(super) fn has_additions(&self, session: SessionId) -> bool {
-        self.speeds.contains_key(&session)
-            || self.line_marks.contains_key(&session)
-            || self.connection.pseudowire(session).is_some()
-    }
-
     pub(super) fn on_circuit_status(&mut self, session: SessionId) {
-        if let Some(row) = self.pseudowires.rows.get(&session) {
-            let mut row = SessionRow::clone(row);
+        if let Some(mut row) = self.pseudowires.rows.get(&session).cloned() {
             self.complete_row(session, &mut row);
             self.changes.push_back(put(row, None));
         }

@@ -287,7 +287,7 @@ impl Tunnel {
     pub(super) fn on_call_answered(&mut self, now: Now, id: SessionId, peer: SessionId) {
         if let Some(row) = self.waiting.remove(&id) {
             let row = Arc::unwrap_or_clone(row);
-            let mut row = SessionRow {
+            let row = SessionRow {
                 peer_session_id: peer.get().into(),
                 state: SessionState::Connected.into(),
                 ..row
@@ -295,10 +295,11 @@ impl Tunnel {
             if row.is_ethernet() {
                 return self.on_circuit_connected(now, id, row);
             }
+            let mut row = Arc::new(row);
             self.complete_row(id, &mut row);
             self.changes.push_back(put(row.clone(), None));
             self.call_setups.put(id, &row);
-            let start = self.start_service(id, Arc::new(row));
+            let start = self.start_service(id, row);
             self.held.extend(start);
         }
     }

@@ -7,6 +7,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use holdfast_cluster::SharedRow;
 use holdfast_cluster::commands::session_change::Change;
 use holdfast_cluster::records::SessionRow;
 use holdfast_protocol::{SessionId, Speeds};
@@ -45,21 +46,14 @@ impl Tunnel {
         }
     }
 
-    /// Adds the updated speeds to a row that is about to be proposed.
-    pub(super) fn add_speeds(&self, session: SessionId, row: &mut SessionRow) {
-        if let Some(speeds) = self.speeds.get(&session) {
-            access_line::update(row, *speeds);
-        }
-    }
-
     /// The row that the table has or is about to have.
-    fn latest_row(&self, session: SessionId) -> Option<SessionRow> {
+    fn latest_row(&self, session: SessionId) -> Option<Arc<SessionRow>> {
         let proposed = self.proposals.changes().flat_map(|change| &change.sessions);
         let last = proposed.chain(&self.changes).rfind(|change| change.id() == Some(session));
         match last.map(|change| &change.change) {
-            Some(Some(Change::Put(put))) => put.row.as_deref().cloned(),
+            Some(Some(Change::Put(put))) => put.row.clone().map(SharedRow::into_arc),
             Some(_) => None,
-            None => self.stored_row(session).map(Arc::unwrap_or_clone),
+            None => self.stored_row(session),
         }
     }
 

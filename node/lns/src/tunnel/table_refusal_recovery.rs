@@ -266,7 +266,7 @@ mod tests {
     }
 
     fn drain(tunnel: &mut Tunnel) -> Vec<Command> {
-        std::iter::from_fn(|| tunnel.poll_output()).collect()
+        tunnel.take_output().into()
     }
 
     fn refusal(session: u16) -> Option<Refusal> {

@@ -46,7 +46,7 @@ fn restore_with_output(row: &TunnelRow) -> Tunnel {
 }
 
 fn drain(tunnel: &mut Tunnel) -> Vec<Command> {
-    std::iter::from_fn(|| tunnel.poll_output()).collect()
+    tunnel.take_output().into()
 }
 
 fn session(id: u16) -> SessionId {

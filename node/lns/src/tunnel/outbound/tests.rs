@@ -85,7 +85,7 @@ impl TunnelPair {
     fn run_until_idle(&mut self) -> Vec<Event> {
         let mut events = Vec::new();
         loop {
-            let commands: Vec<Command> = std::iter::from_fn(|| self.ours.poll_output()).collect();
+            let commands = Vec::from(self.ours.take_output());
             if commands.is_empty() {
                 return events;
             }
@@ -267,7 +267,7 @@ fn s_203_queued_calls_fail_when_the_lns_never_answers() {
     let mut pair = TunnelPair::new(None);
     pair.ours.bring(NOW, outbound_call(1));
     pair.ours.close(NOW, ResultCode::new(1), terminate_cause::LOST_CARRIER);
-    while let Some(command) = pair.ours.poll_output() {
+    while let Some(command) = pair.ours.commands.pop_front() {
         match command {
             Command::Propose(change) => pair.ours.handle_result(NOW, change.revision, None),
             Command::NotBrought { caller, reason } => {
@@ -300,7 +300,7 @@ fn s_204_restore_clears_unanswered_calls_and_keeps_connected_ones() {
     let mut sessions = [waiting.clone(), connected.clone()];
     sessions.sort_by_key(|row| row.session_id);
     let mut ours = restore_tunnel(&row, &sessions.map(std::sync::Arc::new), None);
-    let commands: Vec<Command> = std::iter::from_fn(|| ours.poll_output()).collect();
+    let commands = Vec::from(ours.take_output());
     assert!(!commands.iter().any(|command| matches!(command, Command::StartSession { .. })), "no PPP here");
     let removed = commands.iter().find_map(|command| match command {
         Command::Propose(change) => change.sessions.first().map(|session| session.id()),
@@ -317,7 +317,7 @@ fn s_205_outbound_tunnel_refuses_calls_from_the_peer() {
     let dial = outbound_call(2).dial;
     pair.remote().place_call(NOW.monotonic, id(41), dial).expect("the tunnel is open");
     pair.send_remote_replies(&mut Vec::new());
-    let refused = std::iter::from_fn(|| pair.ours.poll_output()).any(|command| {
+    let refused = pair.ours.take_output().into_iter().any(|command| {
         matches!(command, Command::Count(TunnelCounter::CallRefused(CallRefusal::NotAllowed)))
     });
     assert!(refused);
@@ -362,7 +362,7 @@ fn idle_outbound_tunnel_is_closed_after_a_timeout() {
         assert_eq!(pair.ours.state(), state);
     }
     pair.ours.bring(NOW, outbound_call(2));
-    let not_placed = std::iter::from_fn(|| pair.ours.poll_output()).find_map(|command| match command {
+    let not_placed = pair.ours.take_output().into_iter().find_map(|command| match command {
         Command::NotBrought { reason, .. } => Some(reason),
         _ => None,
     });
@@ -392,7 +392,7 @@ fn s_208_tunnel_that_loses_the_tie_break_closes_silently() {
         };
         let mut ours = Tunnel::restore(NOW, with(5), &params);
         ours.dial_out(NOW, site(), None);
-        while ours.poll_output().is_some() {}
+        ours.take_output();
         let Ok(Message::Sccrq(mut sccrq)) =
             Message::decode(&row.unacknowledged[0].octets[12..], &Context::default())
         else {
@@ -400,7 +400,7 @@ fn s_208_tunnel_that_loses_the_tie_break_closes_silently() {
         };
         sccrq.tie_breaker = Some(theirs);
         ours.cross(NOW, &sccrq);
-        let commands: Vec<Command> = std::iter::from_fn(|| ours.poll_output()).collect();
+        let commands = Vec::from(ours.take_output());
         assert!(!commands.iter().any(|command| matches!(command, Command::Transmit(_))), "{commands:?}");
         assert_eq!(ours.state() == TunnelState::HalfOpen, survives, "{theirs}");
     }
@@ -431,7 +431,7 @@ fn s_212_site_to_site_call_is_resumed_after_failover_without_redialling() {
     };
     let mut restored = restore_tunnel(&tunnel, &[row.into()], None);
     restored.dial_out(NOW, site(), None);
-    let commands: Vec<Command> = std::iter::from_fn(|| restored.poll_output()).collect();
+    let commands = Vec::from(restored.take_output());
     let is_first = matches!(&commands[0], Command::StartSession { proxy: None, .. });
     let changes = commands.iter().any(|command| matches!(command, Command::Propose(_)));
     assert!(is_first && !changes, "{commands:?}");

@@ -53,7 +53,7 @@ impl Overloaded {
         self.now.monotonic += Duration::from_secs(seconds);
         self.tunnel.admit_calls(self.now, admitted);
         let mut changes = 0;
-        while let Some(command) = self.tunnel.poll_output() {
+        while let Some(command) = self.tunnel.commands.pop_front() {
             match command {
                 Command::Propose(change) => {
                     (changes, self.rows) = (changes + 1, self.rows + change.sessions.len());
