@@ -166,9 +166,7 @@ impl Restore {
     }
 
     fn session(&mut self, tunnel: TunnelId, record: snapshot::Session) -> Result<(), RestoreError> {
-        let mut row = record.row.ok_or(RestoreError::Inconsistent("session without a row"))?;
-        row.shrink();
-        let row = Arc::new(row);
+        let row = record.row.ok_or(RestoreError::Inconsistent("session without a row"))?.into_shared();
         let session = row.id().ok_or(RestoreError::Inconsistent("invalid session ID"))?;
         let holder = OwningSession { tunnel, session };
         let spans = self.spans.entry(vrf_id(&row)).or_default();

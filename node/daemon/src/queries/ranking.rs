@@ -41,8 +41,10 @@ impl NodeBackend {
 
     /// Builds the reports of the winners only, because a report costs far more than a key.
     fn top_of(&self, mut found: Vec<FoundSession>, order: Order, top: usize) -> Vec<SessionInfo> {
-        // The counters are sorted by this ID, so consecutive lookups stay in the CPU's cache.
-        found.sort_by_cached_key(|(_, row)| row.acct_session_id.clone());
+        if order != Order::Age {
+            // The counters are sorted by this ID, so consecutive lookups stay in the CPU's cache.
+            found.sort_by_cached_key(|(_, row)| row.acct_session_id.clone());
+        }
         let counters = &self.process.checkpoint;
         let key = |(_, row): &FoundSession| match order {
             Order::Rate => counters.rate(&row.acct_session_id).into_iter().flatten().sum(),

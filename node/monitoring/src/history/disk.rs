@@ -141,7 +141,7 @@ fn open_to_append(dir: &Path, number: u64) -> io::Result<File> {
 
 /// Returns the end time of an encoded record, or 0 if it cannot be decoded.
 fn decode_end_time_ms(octets: &[u8]) -> u64 {
-    CallRecord::decode(octets).map_or(0, |record| record.over_ms)
+    RecordHead::decode(octets).map_or(0, |head| head.over_ms)
 }
 
 fn framed(record: &CallRecord) -> Vec<u8> {
