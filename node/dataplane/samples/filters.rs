@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use etherparse::PacketBuilder;
 use holdfast_dataplane::filter::{DenyReply, Filter};
+
+use super::builder::ip_packet;
 
 /// Builds a filter named `garden`.
 pub fn filter(rules: &[&str], answer: DenyReply) -> Arc<Filter> {
@@ -12,10 +13,5 @@ pub fn filter(rules: &[&str], answer: DenyReply) -> Arc<Filter> {
 }
 
 pub fn udp(source: [u8; 4], destination: [u8; 4], port: u16) -> Vec<u8> {
-    let mut packet = Vec::new();
-    PacketBuilder::ipv4(source, destination, 64)
-        .udp(4000, port)
-        .write(&mut packet, &[7; 20])
-        .expect("write to a Vec");
-    packet
+    ip_packet(source, destination, 64).udp(4000, port, &[7; 20])
 }

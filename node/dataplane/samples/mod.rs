@@ -4,6 +4,7 @@
 //! They cannot be a crate of their own, because the types of a crate under test differ from the types of the
 //! same crate as a dependency.
 
+pub mod builder;
 pub mod entries;
 pub mod filters;
 pub mod gso;

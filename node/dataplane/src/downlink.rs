@@ -313,11 +313,11 @@ mod tests {
 
     use super::*;
     use crate::fragment::Fragments;
+    use crate::samples::builder::ip_packet;
     use crate::samples::entries::{SHARDS, session, tunnel};
     use crate::sequence::{BLOCK, SendSequence};
     use crate::table::MIN_MTU;
     use crate::{SessionEntry, TableUpdate};
-    use etherparse::PacketBuilder;
     use proptest::prelude::*;
     use std::sync::Arc;
 
@@ -341,16 +341,12 @@ mod tests {
 
     #[test]
     fn icmp_redirects_to_subscribers_are_dropped() {
-        let mut entry = entry();
-        entry.routes = vec!["2001:db8::/56".parse().expect("a prefix")];
-        let table = table(entry);
+        let routes = vec!["2001:db8::/56".parse().expect("a prefix")];
+        let table = table(SessionEntry { routes, ..entry() });
         let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
         for (kind, kind6, passes) in [(5, 137, false), (11, 3, true)] {
-            let (mut packet, mut packet6) = (Vec::new(), Vec::new());
-            let builder = PacketBuilder::ipv4([192, 0, 2, 1], [10, 0, 0, 1], 64).icmpv4_raw(kind, 0, [0; 4]);
-            builder.write(&mut packet, &[0; 28]).expect("write to a Vec");
-            let builder = PacketBuilder::ipv6([0x2a; 16], inside, 255).icmpv6_raw(kind6, 0, [0; 4]);
-            builder.write(&mut packet6, &[0; 48]).expect("write to a Vec");
+            let packet = ip_packet([192, 0, 2, 1], [10, 0, 0, 1], 64).icmp(kind, 0, &[0; 28]);
+            let packet6 = ip_packet([0x2a; 16], inside, 255).icmp(kind6, 0, &[0; 48]);
             for packet in [packet, packet6] {
                 let routed = route(&table, &packet);
                 assert_eq!(routed.is_ok(), passes, "{routed:?}");
@@ -360,12 +356,7 @@ mod tests {
 
     /// Builds a packet of `length` bytes to 10.0.0.1.
     fn packet(source: [u8; 4], source_port: u16, length: usize) -> Vec<u8> {
-        let mut packet = Vec::new();
-        PacketBuilder::ipv4(source, [10, 0, 0, 1], 64)
-            .udp(source_port, 6)
-            .write(&mut packet, &vec![0x5a; length - 28])
-            .expect("write to a Vec");
-        packet
+        ip_packet(source, [10, 0, 0, 1], 64).udp(source_port, 6, &vec![0x5a; length - 28])
     }
 
     fn action_for(table: &ForwardingTable, packet: &[u8]) -> DownlinkAction {
@@ -393,16 +384,10 @@ mod tests {
 
     #[test]
     fn ipv6_has_its_own_ppp_protocol_and_is_never_fragmented() {
-        let mut entry = entry();
-        entry.routes = vec!["2001:db8::/56".parse().expect("a prefix")];
-        let table = table(entry);
-        let to = |length: usize| {
-            let mut packet = Vec::new();
-            let destination = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
-            let builder = PacketBuilder::ipv6([0x20; 16], destination, 64).udp(5, 6);
-            builder.write(&mut packet, &vec![0; length - 48]).expect("write to a Vec");
-            packet
-        };
+        let routes = vec!["2001:db8::/56".parse().expect("a prefix")];
+        let table = table(SessionEntry { routes, ..entry() });
+        let destination = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
+        let to = |length: usize| ip_packet([0x20; 16], destination, 64).udp(5, 6, &vec![0; length - 48]);
         let (datagram, _) = encapsulated(&table, &to(60)).expect("not sequenced");
         assert_eq!(datagram[6..10], [0xff, 3, 0, 0x57]);
         assert_matches!(action_for(&table, &to(1401)), DownlinkAction::TooBig { mtu: 1400, .. });
@@ -410,10 +395,8 @@ mod tests {
 
     #[test]
     fn sequenced_session_uses_only_committed_sequence_numbers() {
-        let mut entry = entry();
-        entry.sequencing = true;
-        entry.shared = Arc::new(SharedSessionState::new(SHARDS, SendSequence::new(BLOCK, BLOCK + 2)));
-        let table = table(entry);
+        let shared = Arc::new(SharedSessionState::new(SHARDS, SendSequence::new(BLOCK, BLOCK + 2)));
+        let table = table(SessionEntry { sequencing: true, shared, ..entry() });
         let packet = packet([192, 0, 2, 9], 53, 40);
         let (datagram, refill) = encapsulated(&table, &packet).expect("two are left");
         assert_eq!((&datagram[..2], &datagram[6..10]), (&[0x08, 0x02][..], &[0x10, 0, 0, 0][..]));
@@ -442,9 +425,7 @@ mod tests {
 
     #[test]
     fn packets_for_a_session_that_is_not_open_are_dropped() {
-        let mut entry = entry();
-        entry.open = false;
-        let table = table(entry);
+        let table = table(SessionEntry { open: false, ..entry() });
         let verdict = action_for(&table, &packet([192, 0, 2, 9], 53, 40));
         assert_eq!(verdict, DownlinkAction::Drop(DropReason::NotOpen));
         assert_eq!(table.session(0).shared.totals().dropped(DropReason::NotOpen), 1);
@@ -472,9 +453,7 @@ mod tests {
             packet[0] = 0x40 | packet[0] & 0x0f;
             packet[2] = 0;
             packet[16..20].copy_from_slice(&[10, 0, 0, 1]);
-            let mut entry = entry();
-            entry.mtu = mtu;
-            let table = table(entry);
+            let table = table(SessionEntry { mtu, ..entry() });
             let Ok((index, view)) = route(&table, &packet) else { return Ok(()) };
             match choose_action(table.session(index), &POLICY, &mut packet, view) {
                 DownlinkAction::Send(view) => prop_assert!(view.length <= usize::from(mtu.max(MIN_MTU))),

@@ -186,9 +186,8 @@ impl DenyingFilter<'_> {
 
 #[cfg(test)]
 mod tests {
-    use etherparse::PacketBuilder;
-
     use super::*;
+    use crate::samples::builder::ip_packet;
     use crate::samples::filters::{filter, udp};
 
     fn is_permitted(set: &FilterSet, direction: Direction, packet: &[u8]) -> bool {
@@ -245,12 +244,7 @@ mod tests {
     #[test]
     fn denied_upstream_packet_gets_the_configured_reply() {
         let redirect = DenyReply::Portal(portal::Redirect::new("http://192.0.2.80/"));
-        let mut connect = Vec::new();
-        PacketBuilder::ipv4([100, 64, 0, 9], [192, 0, 2, 1], 64)
-            .tcp(4000, 80, 1, 1000)
-            .syn()
-            .write(&mut connect, &[])
-            .expect("write to a Vec");
+        let connect = ip_packet([100, 64, 0, 9], [192, 0, 2, 1], 64).syn(80);
         let datagram = udp([100, 64, 0, 9], [192, 0, 2, 1], 80);
         let protocol = |answer: &DenyReply, packet: &[u8]| {
             let set = FilterSet::Filters(vec![filter(&["deny in ip from any to any"], answer.clone())]);

@@ -214,9 +214,8 @@ fn error_v6(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use etherparse::{
-        Icmpv4Slice, Icmpv4Type, PacketBuilder, SlicedPacket, TransportSlice, icmpv4::DestUnreachableHeader,
-    };
+    use crate::samples::builder::ip_packet;
+    use etherparse::{Icmpv4Slice, Icmpv4Type, SlicedPacket, TransportSlice, icmpv4::DestUnreachableHeader};
 
     const OWN: Ipv4Addr = Ipv4Addr::new(10, 9, 9, 9);
 
@@ -233,11 +232,7 @@ mod tests {
     #[test]
     fn echo_request_is_turned_into_an_echo_reply() {
         for payload in [0usize, 1, 56, 57] {
-            let mut packet = Vec::new();
-            PacketBuilder::ipv4([10, 0, 0, 1], OWN.octets(), 3)
-                .icmpv4_echo_request(7, 9)
-                .write(&mut packet, &vec![0x5a; payload])
-                .expect("write to a Vec");
+            let mut packet = ip_packet([10, 0, 0, 1], OWN, 3).echo_request(7, 9, &vec![0x5a; payload]);
             let view = IpHeaderView::parse(&packet).expect("well formed");
             assert!(is_echo_request(&packet, &view, OWN));
             answer_echo(&mut packet, &view);
@@ -250,11 +245,7 @@ mod tests {
 
     #[test]
     fn other_packets_are_not_treated_as_echo_requests() {
-        let mut packet = Vec::new();
-        PacketBuilder::ipv4([10, 0, 0, 1], OWN.octets(), 3)
-            .icmpv4_echo_request(7, 9)
-            .write(&mut packet, &[1])
-            .expect("write to a Vec");
+        let packet = ip_packet([10, 0, 0, 1], OWN, 3).echo_request(7, 9, &[1]);
         let is =
             |packet: &[u8]| is_echo_request(packet, &IpHeaderView::parse(packet).expect("well formed"), OWN);
         assert!(is(&packet));
@@ -267,11 +258,7 @@ mod tests {
 
     #[test]
     fn s_101_too_big_carries_the_mtu_and_the_packet() {
-        let mut packet = Vec::new();
-        PacketBuilder::ipv4([192, 0, 2, 1], [10, 0, 0, 1], 60)
-            .udp(5, 6)
-            .write(&mut packet, &[0x11; 1472])
-            .expect("write to a Vec");
+        let packet = ip_packet([192, 0, 2, 1], [10, 0, 0, 1], 60).udp(5, 6, &[0x11; 1472]);
         let view = IpHeaderView::parse(&packet).expect("well formed");
         let mut out = [0; MAX_ERROR];
         let length =
@@ -287,11 +274,7 @@ mod tests {
     fn s_101_ipv6_packet_too_big_reports_an_mtu_of_at_least_1280() {
         let (far, near) = ([0x20; 16], [0x2a; 16]);
         for (mtu, reported) in [(1400, 1400), (1000, 1280)] {
-            let mut packet = Vec::new();
-            PacketBuilder::ipv6(far, near, 60)
-                .udp(5, 6)
-                .write(&mut packet, &[0x11; 1450])
-                .expect("write to a Vec");
+            let packet = ip_packet(far, near, 60).udp(5, 6, &[0x11; 1450]);
             let view = IpHeaderView::parse(&packet).expect("well formed");
             let mut out = [0; MAX_ERROR];
             let length = error(&packet, &view, IcmpErrorKind::TooBig(mtu), None, &mut out)
@@ -310,11 +293,8 @@ mod tests {
     fn error_source_is_the_local_address_if_its_family_matches() {
         let (near, far) = ([10, 0, 0, 1], [192, 0, 2, 1]);
         let (near6, far6) = ([0x2a; 16], [0x20; 16]);
-        let (mut packet, mut packet6) = (Vec::new(), Vec::new());
-        let builder = PacketBuilder::ipv4(far, near, 60).udp(5, 6);
-        builder.write(&mut packet, &[1]).expect("write to a Vec");
-        let builder = PacketBuilder::ipv6(far6, near6, 60).udp(5, 6);
-        builder.write(&mut packet6, &[1]).expect("write to a Vec");
+        let packet = ip_packet(far, near, 60).udp(5, 6, &[1]);
+        let packet6 = ip_packet(far6, near6, 60).udp(5, 6, &[1]);
         let reported = |packet: &[u8], kind: IcmpErrorKind, from: Option<IpAddr>| {
             let mut out = [0; MAX_ERROR];
             let view = IpHeaderView::parse(packet).expect("well formed");
@@ -365,20 +345,14 @@ mod tests {
         }
     }
 
+    fn answered(packet: &[u8]) -> bool {
+        let view = IpHeaderView::parse(packet).expect("well formed");
+        may_send_error(packet, &view, IcmpErrorKind::TooBig(1400))
+    }
+
     #[test]
     fn no_error_about_an_icmpv6_error_or_an_unroutable_source() {
-        let packet = |source: [u8; 16], kind: u8| {
-            let mut packet = Vec::new();
-            PacketBuilder::ipv6(source, [0x2a; 16], 60)
-                .icmpv6_raw(kind, 0, [0; 4])
-                .write(&mut packet, &[0; 1450])
-                .expect("write to a Vec");
-            packet
-        };
-        let answered = |packet: &[u8]| {
-            let view = IpHeaderView::parse(packet).expect("well formed");
-            may_send_error(packet, &view, IcmpErrorKind::TooBig(1400))
-        };
+        let packet = |source: [u8; 16], kind: u8| ip_packet(source, [0x2a; 16], 60).icmp(kind, 0, &[0; 1450]);
         assert!(answered(&packet([0x20; 16], 128)));
         let link_local = *[&[0xfe, 0x80][..], &[0; 13], &[1]].concat().first_chunk().expect("sixteen");
         for (source, kind) in [
@@ -395,15 +369,7 @@ mod tests {
 
     #[test]
     fn icmp_errors_later_fragments_and_multicast_trigger_no_icmp_error() {
-        let mut packet = Vec::new();
-        PacketBuilder::ipv4([192, 0, 2, 1], [10, 0, 0, 1], 60)
-            .icmpv4_echo_request(1, 1)
-            .write(&mut packet, &[0; 1472])
-            .expect("write to a Vec");
-        let answered = |packet: &[u8]| {
-            let view = IpHeaderView::parse(packet).expect("well formed");
-            may_send_error(packet, &view, IcmpErrorKind::TooBig(1400))
-        };
+        let packet = ip_packet([192, 0, 2, 1], [10, 0, 0, 1], 60).echo_request(1, 1, &[0; 1472]);
         assert!(answered(&packet));
         for (at, value) in [(20, 3), (7, 1), (16, 224), (12, 0), (12, 127), (12, 255)] {
             let mut other = packet.clone();

@@ -178,7 +178,8 @@ pub fn set_checksum(header: &mut [u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use etherparse::{IpFragOffset, Ipv4Options, PacketBuilder, ip_number};
+    use crate::samples::builder::ip_packet;
+    use etherparse::{IpFragOffset, Ipv4Options, ip_number};
 
     #[test]
     fn parses_an_ipv4_header_built_by_etherparse() {
@@ -209,11 +210,7 @@ mod tests {
 
     #[test]
     fn parses_an_ipv6_header_built_by_etherparse() {
-        let mut packet = Vec::new();
-        PacketBuilder::ipv6([0x20; 16], [0xfe; 16], 64)
-            .udp(1701, 53)
-            .write(&mut packet, &[1, 2, 3])
-            .expect("write to a Vec");
+        let mut packet = ip_packet([0x20; 16], [0xfe; 16], 64).udp(1701, 53, &[1, 2, 3]);
         packet[0] |= 0x0b; // traffic class 0xb8: EF
         packet[1] |= 0x80;
         let view = IpHeaderView::parse(&packet).expect("well formed");

@@ -99,9 +99,10 @@ fn pseudo_header_sum(header: &[u8], message: &[u8]) -> u32 {
 mod tests {
     use std::net::IpAddr;
 
-    use etherparse::{Icmpv6Type, PacketBuilder, SlicedPacket, TransportSlice};
+    use etherparse::{SlicedPacket, TransportSlice};
 
     use super::*;
+    use crate::samples::builder::ip_packet;
 
     const OWN: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
     const OWN_GROUP: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00, 1);
@@ -131,23 +132,13 @@ mod tests {
     }
 
     fn ping(source: Ipv6Addr, to: Ipv6Addr) -> Vec<u8> {
-        let mut packet = Vec::new();
-        PacketBuilder::ipv6(source.octets(), to.octets(), 64)
-            .icmpv6_echo_request(7, 9)
-            .write(&mut packet, b"data")
-            .expect("write to a Vec");
-        packet
+        ip_packet(source, to, 64).echo_request(7, 9, b"data")
     }
 
     fn solicitation(source: Ipv6Addr, to: Ipv6Addr, target: Ipv6Addr, hops: u8) -> Vec<u8> {
-        let mut packet = Vec::new();
         // Add a Source Link-Layer Address option, which the reply must not echo.
         let rest = [&target.octets()[..], &[1, 1, 2, 0, 0, 0, 0, 9]].concat();
-        PacketBuilder::ipv6(source.octets(), to.octets(), hops)
-            .icmpv6(Icmpv6Type::Unknown { type_u8: 135, code_u8: 0, bytes5to8: [0; 4] })
-            .write(&mut packet, &rest)
-            .expect("write to a Vec");
-        packet
+        ip_packet(source, to, hops).icmp(135, 0, &rest)
     }
 
     #[test]

@@ -74,22 +74,19 @@ fn find_mss(header: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use etherparse::{PacketBuilder, SlicedPacket, TcpOptionElement, TransportSlice};
+    use crate::samples::builder::ip_packet;
+    use etherparse::{SlicedPacket, TcpHeader, TcpOptionElement, TransportSlice};
 
     /// A SYN with NOPs before the MSS, so that it may lie at an odd offset.
     fn syn(v6: bool, nops: usize, mss: u16) -> Vec<u8> {
         let mut options = vec![TcpOptionElement::Noop; nops];
         options.push(TcpOptionElement::MaximumSegmentSize(mss));
-        let mut packet = Vec::new();
-        let written = if v6 {
-            let tcp = PacketBuilder::ipv6([0x20; 16], [0x21; 16], 64).tcp(4000, 80, 1, 65000).syn();
-            tcp.options(&options).expect("options fit").write(&mut packet, &[9])
-        } else {
-            let tcp = PacketBuilder::ipv4([10, 0, 0, 1], [10, 0, 0, 2], 64).tcp(4000, 80, 1, 65000).syn();
-            tcp.options(&options).expect("options fit").write(&mut packet, &[9])
-        };
-        written.expect("write to a Vec");
-        packet
+        let mut tcp = TcpHeader { syn: true, ..TcpHeader::new(4000, 80, 1, 65000) };
+        tcp.set_options(&options).expect("options fit");
+        match v6 {
+            true => ip_packet([0x20; 16], [0x21; 16], 64).tcp(tcp, &[9]),
+            false => ip_packet([10, 0, 0, 1], [10, 0, 0, 2], 64).tcp(tcp, &[9]),
+        }
     }
 
     fn clamped(packet: &mut [u8], mtu: u16) -> bool {

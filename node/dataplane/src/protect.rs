@@ -315,10 +315,10 @@ fn quoted_addresses(packet: &[u8]) -> Option<(IpAddr, IpAddr)> {
 mod tests {
     use std::sync::Arc;
 
-    use etherparse::{Icmpv4Type, Icmpv6Type, PacketBuilder};
     use proptest::prelude::*;
 
     use super::*;
+    use crate::samples::builder::ip_packet;
     use crate::samples::entries::{session, tunnel};
     use crate::{ForwardingTable, TableUpdate};
 
@@ -364,33 +364,19 @@ mod tests {
     }
 
     fn udp(to: [u8; 4], port: u16) -> Vec<u8> {
-        let mut packet = Vec::new();
-        let builder = PacketBuilder::ipv4(SUBSCRIBER, to, 64).udp(4000, port);
-        builder.write(&mut packet, b"?").expect("write to a Vec");
-        packet
+        ip_packet(SUBSCRIBER, to, 64).udp(4000, port, b"?")
     }
 
     fn tcp(to: [u8; 4], port: u16) -> Vec<u8> {
-        let mut packet = Vec::new();
-        let builder = PacketBuilder::ipv4(SUBSCRIBER, to, 64).tcp(4000, port, 1, 1000);
-        builder.syn().write(&mut packet, &[]).expect("write to a Vec");
-        packet
+        ip_packet(SUBSCRIBER, to, 64).syn(port)
     }
 
     fn icmp(to: [u8; 4], kind: u8, code: u8, rest: &[u8]) -> Vec<u8> {
-        let mut packet = Vec::new();
-        let kind = Icmpv4Type::Unknown { type_u8: kind, code_u8: code, bytes5to8: [0; 4] };
-        let builder = PacketBuilder::ipv4(SUBSCRIBER, to, 64).icmpv4(kind);
-        builder.write(&mut packet, rest).expect("write to a Vec");
-        packet
+        ip_packet(SUBSCRIBER, to, 64).icmp(kind, code, rest)
     }
 
     fn icmp6(to: [u8; 16], kind: u8, rest: &[u8]) -> Vec<u8> {
-        let mut packet = Vec::new();
-        let kind = Icmpv6Type::Unknown { type_u8: kind, code_u8: 0, bytes5to8: [0; 4] };
-        let builder = PacketBuilder::ipv6(SUBSCRIBER6, to, 64).icmpv6(kind);
-        builder.write(&mut packet, rest).expect("write to a Vec");
-        packet
+        ip_packet(SUBSCRIBER6, to, 64).icmp(kind, 0, rest)
     }
 
     #[test]

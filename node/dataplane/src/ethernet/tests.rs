@@ -64,23 +64,14 @@ fn classify_static_message(
 ) -> Option<Result<u16, DropReason>> {
     let mut message =
         format(8, cookie, false).message(crate::header::transport(&from), id, None, &frame(UNICAST, &[]));
-    Some(
-        match uplink::classify_static(
-            table,
-            &POLICY,
-            (from, to.parse().expect("valid address")),
-            &mut message,
-            1,
-        )? {
-            UplinkAction::Ethernet { session, frame: range }
-                if message[range.clone()] == frame(UNICAST, &[]) =>
-            {
-                Ok(table.tunnel_of(table.session(session)).id.get())
-            }
-            UplinkAction::Drop(reason) => Err(reason),
-            other => panic!("{other:?}"),
-        },
-    )
+    let ends = (from, to.parse().expect("valid address"));
+    Some(match uplink::classify_static(table, &POLICY, ends, &mut message, 1)? {
+        UplinkAction::Ethernet { session, frame: range } if message[range.clone()] == frame(UNICAST, &[]) => {
+            Ok(table.tunnel_of(table.session(session)).id.get())
+        }
+        UplinkAction::Drop(reason) => Err(reason),
+        other => panic!("{other:?}"),
+    })
 }
 
 #[test]
@@ -141,14 +132,15 @@ fn v_47_keyed_ipv6_accepts_any_session_id_and_either_cookie() {
         ..entry(7, false)
     };
     add(&mut table, 5, (Transport::Ip, true), circuit);
-    assert_eq!(classify_static_message(&mut table, from, "2001:db8::2", u32::MAX, 0xc0), Some(Ok(5)));
-    assert_eq!(classify_static_message(&mut table, from, "2001:db8::2", 1, 0xb0), Some(Ok(5)));
-    assert_eq!(
-        classify_static_message(&mut table, from, "2001:db8::2", 1, 0xa0),
-        Some(Err(DropReason::Cookie))
-    );
-    assert_eq!(classify_static_message(&mut table, from, "2001:db8::2", 0, 0xc0), None);
-    assert_eq!(classify_static_message(&mut table, from, "2001:db8::3", 1, 0xc0), None);
+    for (to, id, cookie, expected) in [
+        ("2001:db8::2", u32::MAX, 0xc0, Some(Ok(5))),
+        ("2001:db8::2", 1, 0xb0, Some(Ok(5))),
+        ("2001:db8::2", 1, 0xa0, Some(Err(DropReason::Cookie))),
+        ("2001:db8::2", 0, 0xc0, None),
+        ("2001:db8::3", 1, 0xc0, None),
+    ] {
+        assert_eq!(classify_static_message(&mut table, from, to, id, cookie), expected, "{to} {id} {cookie}");
+    }
 }
 
 #[test]
@@ -157,12 +149,8 @@ fn v_48_two_static_peers_may_use_the_same_session_id() {
     let peers = ["192.0.2.7:1701", "192.0.2.8:1701", "192.0.2.9:1701"]
         .map(|peer| peer.parse().expect("valid address"));
     for (id, peer) in [(5, peers[0]), (6, peers[1])] {
-        add(
-            &mut table,
-            id,
-            (Transport::Udp, true),
-            EthernetPseudowireEntry { fixed: Some(StaticPseudowireKey::Id(peer, 1)), ..entry(id, false) },
-        );
+        let fixed = Some(StaticPseudowireKey::Id(peer, 1));
+        add(&mut table, id, (Transport::Udp, true), EthernetPseudowireEntry { fixed, ..entry(id, false) });
     }
     assert_eq!(
         peers.map(|peer| classify_static_message(&mut table, peer, "192.0.2.1", 1, 0xc0)),

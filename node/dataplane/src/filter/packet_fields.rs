@@ -144,32 +144,23 @@ fn transport(location: &TransportLocation, packet: &[u8]) -> Option<TransportFie
 
 #[cfg(test)]
 mod tests {
-    use etherparse::{Ipv6FragmentHeader, PacketBuilder};
+    use etherparse::Ipv6FragmentHeader;
 
     use super::*;
+    use crate::samples::builder::ip_packet;
 
     fn flow(packet: &[u8]) -> Option<PacketFields> {
         PacketFields::of(&IpHeaderView::parse(packet).expect("well formed"), packet)
     }
 
     fn tcp_v4() -> Vec<u8> {
-        let mut packet = Vec::new();
-        PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64)
-            .tcp(4000, 80, 1, 1000)
-            .syn()
-            .write(&mut packet, &[])
-            .expect("write to a Vec");
-        packet
+        ip_packet([10, 0, 0, 1], [192, 0, 2, 9], 64).syn(80)
     }
 
     /// Builds a UDP packet from port 5 to port 53 with these extension headers. Each is given as its type and
     /// its bytes without the Next Header field.
     fn udp_with_extension_headers(extensions: &[(u8, &[u8])]) -> Vec<u8> {
-        let mut packet = Vec::new();
-        PacketBuilder::ipv6([0x20; 16], [0x2a; 16], 64)
-            .udp(5, 53)
-            .write(&mut packet, &[1, 2, 3])
-            .expect("write to a Vec");
+        let mut packet = ip_packet([0x20; 16], [0x2a; 16], 64).udp(5, 53, &[1, 2, 3]);
         let mut headers = Vec::new();
         for (at, (_, octets)) in extensions.iter().enumerate() {
             headers.push(extensions.get(at + 1).map_or(UDP, |next| next.0));
@@ -189,11 +180,7 @@ mod tests {
         let syn = flow(&tcp_v4()).expect("headers are complete");
         let tcp = TransportFields::Tcp { source: 4000, destination: 80, flags: 2 };
         assert_eq!((syn.protocol, syn.transport, syn.ports()), (TCP, tcp, Some((4000, 80))));
-        let mut echo = Vec::new();
-        PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64)
-            .icmpv4_echo_request(1, 1)
-            .write(&mut echo, &[])
-            .expect("write to a Vec");
+        let echo = ip_packet([10, 0, 0, 1], [192, 0, 2, 9], 64).echo_request(1, 1, &[]);
         assert_eq!(flow(&echo).map(|flow| flow.transport), Some(TransportFields::Icmp(8)));
         let mut other = tcp_v4();
         other[9] = 50;

@@ -171,27 +171,21 @@ fn write_ip(segment: &Segment<'_>, header: &mut [u8], octets: usize) {
 
 #[cfg(test)]
 mod tests {
-    use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TcpHeader, TransportSlice};
+    use etherparse::{NetSlice, SlicedPacket, TcpHeader, TransportSlice};
 
     use super::*;
+    use crate::samples::builder::ip_packet;
 
     const LOCATION: &str = "http://portal.example.net/pay";
 
     /// A segment to port 80 over IPv4 or IPv6.
     fn segment(v6: bool, change: impl Fn(&mut TcpHeader), payload: &[u8]) -> Vec<u8> {
-        let mut packet = Vec::new();
         let mut tcp = TcpHeader::new(4000, 80, 77, 1000);
         change(&mut tcp);
-        let written = match v6 {
-            true => {
-                PacketBuilder::ipv6([0x20; 16], [0x2a; 16], 64).tcp_header(tcp).write(&mut packet, payload)
-            }
-            false => PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64)
-                .tcp_header(tcp)
-                .write(&mut packet, payload),
-        };
-        written.expect("write to a Vec");
-        packet
+        match v6 {
+            true => ip_packet([0x20; 16], [0x2a; 16], 64).tcp(tcp, payload),
+            false => ip_packet([10, 0, 0, 1], [192, 0, 2, 9], 64).tcp(tcp, payload),
+        }
     }
 
     /// Returns the TCP header and payload of the reply, after checking its addresses and checksums.

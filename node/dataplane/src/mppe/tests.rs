@@ -1,12 +1,12 @@
 use std::collections::HashSet;
 use std::net::IpAddr;
 
-use etherparse::PacketBuilder;
 use proptest::prelude::*;
 
 use super::key_chain::COUNTS;
 use super::*;
 use crate::DropReason;
+use crate::samples::builder::ip_packet;
 
 const UP: [u8; 16] = [1; 16];
 const DOWN: [u8; 16] = [2; 16];
@@ -15,12 +15,10 @@ const SUBSCRIBER: [u8; 4] = [10, 0, 0, 1];
 /// Builds a plaintext packet from `source`, with headroom for the MPPE header.
 fn plaintext_packet(source: IpAddr) -> Vec<u8> {
     let (protocol, builder) = match source {
-        IpAddr::V4(source) => (0x21, PacketBuilder::ipv4(source.octets(), [192, 0, 2, 9], 64)),
-        IpAddr::V6(source) => (0x57, PacketBuilder::ipv6(source.octets(), [0x20; 16], 64)),
+        IpAddr::V4(_) => (0x21, ip_packet(source, [192, 0, 2, 9], 64)),
+        IpAddr::V6(_) => (0x57, ip_packet(source, [0x20; 16], 64)),
     };
-    let mut packet = vec![0, 0, 0, protocol];
-    builder.udp(5, 5).write(&mut packet, &[7; 90]).expect("write to a Vec");
-    packet
+    [vec![0, 0, 0, protocol], builder.udp(5, 5, &[7; 90])].concat()
 }
 
 /// A subscriber's sender, and the receiver of a node.

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use etherparse::PacketBuilder;
 use proptest::prelude::*;
 
 use super::flow_hash::FlowId;
 use super::shaper::PACKETS_MAX;
 use super::{EnqueueResult, RateLimit, SLOT_BYTES, Shaper, TokenBucket};
 use crate::ip::{self, IpHeaderView};
+use crate::samples::builder::ip_packet;
 use crate::{checksum, ecn};
 
 const IDS: (u16, u16) = (4, 10);
@@ -33,10 +33,9 @@ struct ConstantRateFlow {
 impl ConstantRateFlow {
     /// Builds a packet whose payload starts with the send time.
     fn packet(&self, now: Duration) -> (Vec<u8>, IpHeaderView) {
-        let (mut packet, mut payload) = (Vec::new(), vec![0; self.bytes - 28]);
+        let mut payload = vec![0; self.bytes - 28];
         payload[..8].copy_from_slice(&(now.as_micros() as u64).to_be_bytes());
-        let builder = PacketBuilder::ipv4([192, 0, 2, 9], [10, 0, 0, 1], 64).udp(self.port, 53);
-        builder.write(&mut packet, &payload).expect("write to a Vec");
+        let mut packet = ip_packet([192, 0, 2, 9], [10, 0, 0, 1], 64).udp(self.port, 53, &payload);
         packet[1] = self.tos;
         ip::set_checksum(&mut packet[..20]);
         let view = IpHeaderView::parse(&packet).expect("a whole packet");

@@ -2,13 +2,14 @@
 
 use std::assert_matches;
 
-use etherparse::{PacketBuilder, TcpOptionElement};
+use etherparse::{TcpHeader, TcpOptionElement};
 use proptest::prelude::*;
 
 use super::*;
-use crate::TableUpdate;
+use crate::samples::builder::ip_packet;
 use crate::samples::entries::{SHARDS, peer, session, session_id, tunnel, tunnel_id};
 use crate::table::Session;
+use crate::{SessionEntry, TableUpdate};
 
 mod address_checks;
 mod v3;
@@ -33,10 +34,8 @@ impl UplinkFixture {
         let mut table = ForwardingTable::new(&["0.0.0.0:1701".parse().expect("valid address")]);
         table.apply(TableUpdate::Tunnel(tunnel(4)));
         table.apply(TableUpdate::Session(session(4, 10, SUBSCRIBER)));
-        let mut closed = session(4, 11, [10, 0, 0, 2]);
-        closed.open = false;
-        let mut sequenced = session(4, 12, [10, 0, 0, 3]);
-        sequenced.sequencing = true;
+        let closed = SessionEntry { open: false, ..session(4, 11, [10, 0, 0, 2]) };
+        let sequenced = SessionEntry { sequencing: true, ..session(4, 12, [10, 0, 0, 3]) };
         let mut dual = session(4, 13, [10, 0, 0, 4]);
         dual.ipv6 = true;
         dual.routes =
@@ -49,6 +48,11 @@ impl UplinkFixture {
 
     fn input(&mut self, datagram: &[u8]) -> UplinkAction {
         self.input_from(peer(), datagram)
+    }
+
+    /// Classifies a data message without a sequence number.
+    fn input_frame(&mut self, session: u16, frame: &[u8]) -> UplinkAction {
+        self.input(&data(session, None, frame))
     }
 
     fn input_from(&mut self, from: SocketAddr, datagram: &[u8]) -> UplinkAction {
@@ -77,12 +81,7 @@ fn data(session: u16, ns: Option<u16>, frame: &[u8]) -> Vec<u8> {
 }
 
 fn ipv4(source: [u8; 4], destination: [u8; 4], port: u16) -> Vec<u8> {
-    let mut packet = Vec::new();
-    PacketBuilder::ipv4(source, destination, 64)
-        .udp(5000, port)
-        .write(&mut packet, &[1, 2, 3])
-        .expect("write to a Vec");
-    packet
+    ip_packet(source, destination, 64).udp(5000, port, &[1, 2, 3])
 }
 
 fn in_ppp(header: &[u8], packet: &[u8]) -> Vec<u8> {
@@ -98,7 +97,7 @@ fn user_data_goes_to_the_tun_without_padding() {
     let mut bench = UplinkFixture::new();
     let mut frame = from_subscriber();
     frame.extend_from_slice(&[0; 9]);
-    let UplinkAction::Packet { session, packet } = bench.input(&data(10, None, &frame)) else {
+    let UplinkAction::Packet { session, packet } = bench.input_frame(10, &frame) else {
         panic!("expected a packet for the TUN")
     };
     assert_eq!((bench.table.session(session).id.get(), packet), (10, 10..41));
@@ -171,7 +170,7 @@ fn only_the_first_reply_on_an_outbound_tunnel_may_change_port() {
 fn datagram_for_another_shards_tunnel_is_passed_to_that_shard() {
     let mut bench = UplinkFixture::new();
     bench.policy.shard = 1;
-    assert_eq!(bench.input(&data(10, None, &from_subscriber())), UplinkAction::Foreign { shard: 0 });
+    assert_eq!(bench.input_frame(10, &from_subscriber()), UplinkAction::Foreign { shard: 0 });
 }
 
 #[test]
@@ -183,7 +182,7 @@ fn s_90_data_for_an_unknown_tunnel_or_session_is_dropped() {
     unknown_tunnel[3] = 0;
     assert_eq!(bench.input(&unknown_tunnel), UplinkAction::Drop(DropReason::UnknownTunnel));
     for session in [0, 99] {
-        let verdict = bench.input(&data(session, None, &from_subscriber()));
+        let verdict = bench.input_frame(session, &from_subscriber());
         assert_eq!(verdict, UplinkAction::Drop(DropReason::UnknownSession));
     }
 }
@@ -195,14 +194,14 @@ fn s_91_configure_request_for_a_not_yet_known_session_is_kept() {
     let (tunnel, session) = (tunnel_id(4), session_id(99));
     let request = [0xff, 3, 0xc0, 0x21, 1, 1, 0, 4];
     let early = UplinkAction::Early { tunnel, session, frame: 6..14 };
-    assert_eq!(bench.input(&data(99, None, &request)), early);
+    assert_eq!(bench.input_frame(99, &request), early);
     for (what, session, frame) in [
         ("no session", 0, &request[..]),
         ("an echo", 99, &[0xff, 3, 0xc0, 0x21, 9, 1, 0, 8, 0, 0, 0, 0]),
         ("nothing", 99, &[0xff, 3, 0xc0, 0x21]),
         ("user data", 99, &from_subscriber()),
     ] {
-        let verdict = bench.input(&data(session, None, frame));
+        let verdict = bench.input_frame(session, frame);
         assert_eq!(verdict, UplinkAction::Drop(DropReason::UnknownSession), "{what}");
     }
 }
@@ -211,7 +210,7 @@ fn s_91_configure_request_for_a_not_yet_known_session_is_kept() {
 fn s_91_only_ppp_control_frames_pass_before_the_session_opens() {
     let mut bench = UplinkFixture::new();
     let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4([10, 0, 0, 2], [192, 0, 2, 9], 53));
-    assert_eq!(bench.input(&data(11, None, &frame)), UplinkAction::Drop(DropReason::NotOpen));
+    assert_eq!(bench.input_frame(11, &frame), UplinkAction::Drop(DropReason::NotOpen));
     assert_eq!(bench.dropped(11, DropReason::NotOpen), 1);
     let lcp = data(11, None, &[0xff, 3, 0xc0, 0x21, 1, 1, 0, 4]);
     let (tunnel, session) = (tunnel_id(4), session_id(11));
@@ -224,11 +223,7 @@ fn s_92_frames_without_protocol_or_information_drop() {
     let frames: [&[u8]; 7] =
         [&[], &[0xff, 3], &[0xff, 3, 0x21], &[0x21], &[0xff, 3, 0], &[0xff, 3, 0, 0x21], &[0xc0, 0x21]];
     for frame in frames {
-        assert_eq!(
-            bench.input(&data(10, None, frame)),
-            UplinkAction::Drop(DropReason::EmptyPpp),
-            "{frame:02x?}"
-        );
+        assert_eq!(bench.input_frame(10, frame), UplinkAction::Drop(DropReason::EmptyPpp), "{frame:02x?}");
     }
 }
 
@@ -238,7 +233,7 @@ fn s_93_address_control_and_protocol_may_be_compressed() {
     let packet = ipv4(SUBSCRIBER, [192, 0, 2, 9], 53);
     let headers: [&[u8]; 4] = [&[0xff, 3, 0, 0x21], &[0, 0x21], &[0x21], &[0xff, 3, 0x21]];
     for header in headers {
-        let verdict = bench.input(&data(10, None, &in_ppp(header, &packet)));
+        let verdict = bench.input_frame(10, &in_ppp(header, &packet));
         let UplinkAction::Packet { packet: range, .. } = verdict else {
             panic!("{header:02x?}: {verdict:?}")
         };
@@ -251,7 +246,7 @@ fn s_94_even_protocol_number_goes_to_the_control_plane() {
     let mut bench = UplinkFixture::new();
     let (tunnel, session) = (tunnel_id(4), session_id(10));
     for frame in [[0xff, 3, 0x00, 0x20, 1], [0xff, 3, 0x80, 0x99, 1]] {
-        let verdict = bench.input(&data(10, None, &frame));
+        let verdict = bench.input_frame(10, &frame);
         assert_eq!(verdict, UplinkAction::Ppp { tunnel, session, frame: 6..11 });
     }
 }
@@ -296,11 +291,7 @@ fn without_a_tun_only_pings_to_the_node_are_answered() {
     let mut bench = UplinkFixture::new();
     bench.policy.has_tun = false;
     let ping = |destination: [u8; 4]| {
-        let mut packet = Vec::new();
-        PacketBuilder::ipv4(SUBSCRIBER, destination, 64)
-            .icmpv4_echo_request(1, 2)
-            .write(&mut packet, &[7; 8])
-            .expect("write to a Vec");
+        let packet = ip_packet(SUBSCRIBER, destination, 64).echo_request(1, 2, &[7; 8]);
         data(10, None, &in_ppp(&[0xff, 3, 0, 0x21], &packet))
     };
     assert_matches!(bench.input(&ping(OWN.octets())), UplinkAction::Echo { packet, .. } if packet == (10..46));
@@ -310,14 +301,9 @@ fn without_a_tun_only_pings_to_the_node_are_answered() {
 #[test]
 fn upstream_syn_has_its_mss_clamped_if_enabled() {
     let mut bench = UplinkFixture::new();
-    let mut packet = Vec::new();
-    PacketBuilder::ipv4(SUBSCRIBER, [192, 0, 2, 9], 64)
-        .tcp(4000, 80, 1, 65000)
-        .syn()
-        .options(&[TcpOptionElement::MaximumSegmentSize(1460)])
-        .expect("packet fits")
-        .write(&mut packet, &[])
-        .expect("write to a Vec");
+    let mut tcp = TcpHeader { syn: true, ..TcpHeader::new(4000, 80, 1, 65000) };
+    tcp.set_options(&[TcpOptionElement::MaximumSegmentSize(1460)]).expect("options fit");
+    let packet = ip_packet(SUBSCRIBER, [192, 0, 2, 9], 64).tcp(tcp, &[]);
     let mss_after = |bench: &mut UplinkFixture| {
         let mut datagram = data(10, None, &in_ppp(&[0x21], &packet));
         classify(&mut bench.table, &bench.policy, peer(), &mut datagram, 5);
@@ -325,8 +311,7 @@ fn upstream_syn_has_its_mss_clamped_if_enabled() {
         u16::from_be_bytes([datagram[at], datagram[at + 1]])
     };
     assert_eq!(mss_after(&mut bench), 1360);
-    let mut entry = session(4, 10, SUBSCRIBER);
-    entry.mss_clamp = false;
+    let entry = SessionEntry { mss_clamp: false, ..session(4, 10, SUBSCRIBER) };
     bench.table.apply(TableUpdate::Session(entry));
     assert_eq!(mss_after(&mut bench), 1460);
 }
@@ -366,11 +351,11 @@ fn lcp_echo_on_an_open_link_is_answered_in_the_data_plane() {
     let index = bench.table.find_session(4, 10).expect("session exists");
     let answered = |packet| UplinkAction::LcpEcho { session: index, packet };
     let (request, now) = (lcp_echo(9, 9), std::time::Duration::from_millis(5));
-    assert_eq!(bench.input(&data(10, None, &request)), answered(10..22));
-    assert_eq!(bench.input(&data(10, None, &request[2..])), answered(8..20));
+    assert_eq!(bench.input_frame(10, &request), answered(10..22));
+    assert_eq!(bench.input_frame(10, &request[2..]), answered(8..20));
     assert_eq!(bench.session(10).shared.last_received(), Some(now));
     let padded = [&request[..], &[0; 9]].concat();
-    assert_eq!(bench.input(&data(10, None, &padded)), answered(10..22));
+    assert_eq!(bench.input_frame(10, &padded), answered(10..22));
     let totals = bench.session(10).shared.totals();
     assert_eq!(totals.received_packets, 0, "no user data");
 }

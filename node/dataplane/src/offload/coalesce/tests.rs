@@ -5,10 +5,9 @@ mod random;
 
 use std::assert_matches;
 
-use etherparse::PacketBuilder;
-
 use super::*;
 use crate::checksum::add;
+use crate::samples::builder::ip_packet;
 use crate::samples::gso::segments;
 use crate::samples::packets::{A, B, TcpSegmentSpec, fix_checksums, payload, udp};
 use crate::samples::random::{any_packet_spec, flow, in_order, packets};
@@ -16,6 +15,7 @@ use crate::samples::random::{any_packet_spec, flow, in_order, packets};
 /// Length of the IPv4 and TCP headers without options, and the offset of the TCP flags.
 const HEADERS: usize = 40;
 const FLAGS: usize = 33;
+const TIMESTAMPS: &[u8] = &[1, 1, 8, 10, 0, 0, 0, 1, 0, 0, 0, 2];
 
 /// Coalesces `packets`, and returns the virtio-net header and the bytes of each output packet.
 fn written_by(coalescer: &mut Coalescer, packets: &[Vec<u8>]) -> Vec<(VnetHeader, Vec<u8>)> {
@@ -61,9 +61,7 @@ fn run_lengths(packets: &[Vec<u8>]) -> Vec<usize> {
 
 /// Builds two mergeable segments, then applies `change` to the second and fixes its checksums.
 fn pair(v6: bool, change: impl Fn(&mut Vec<u8>)) -> Vec<Vec<u8>> {
-    let tcp =
-        TcpSegmentSpec { v6, options: &[1, 1, 8, 10, 0, 0, 0, 1, 0, 0, 0, 2], ..TcpSegmentSpec::default() };
-    let mut packets = tcp.train(2);
+    let mut packets = TcpSegmentSpec { v6, options: TIMESTAMPS, ..TcpSegmentSpec::default() }.train(2);
     change(&mut packets[1]);
     fix_checksums(&mut packets[1]);
     packets
@@ -87,12 +85,7 @@ fn segments_of_one_connection_become_one_packet() {
     let payloads: Vec<u8> = packets.iter().flat_map(|packet| packet[HEADERS..].to_vec()).collect();
     assert_eq!(whole[HEADERS..], payloads);
     assert_eq!(run_lengths(&packets), [3]);
-    let six = TcpSegmentSpec {
-        v6: true,
-        options: &[1, 1, 8, 10, 0, 0, 0, 1, 0, 0, 0, 2],
-        ..TcpSegmentSpec::default()
-    };
-    let six = six.train(3);
+    let six = TcpSegmentSpec { v6: true, options: TIMESTAMPS, ..TcpSegmentSpec::default() }.train(3);
     let (header, whole) = &written(&six)[0];
     assert_eq!((header.kind, header.header_length, header.checksum_start), (GsoType::Tcp6, 72, 40));
     assert_eq!(usize::from(word(whole, 4)) + 40, whole.len());
@@ -228,15 +221,6 @@ fn unmergeable_packet_ends_coalescing_of_its_flow_in_a_shared_bucket() {
         let packets = [&other, &train[0], &train[1], &late.packet(), &train[2], &train[3]].map(Clone::clone);
         assert_eq!(run_lengths(&packets), [1, 2, 1, 2]);
     }
-}
-
-#[test]
-fn many_interleaved_flows_are_each_coalesced() {
-    let trains: Vec<_> = (0..64)
-        .map(|port| TcpSegmentSpec { port: 4000 + port, ..TcpSegmentSpec::default() }.train(16))
-        .collect();
-    let mixed: Vec<_> = (0..16).flat_map(|at| trains.iter().map(move |train| train[at].clone())).collect();
-    assert_eq!(run_lengths(&mixed), [16; 64]);
 }
 
 #[test]
@@ -392,59 +376,41 @@ fn fragments_and_ip_options_are_not_coalesced_or_reordered() {
 
 #[test]
 fn other_protocols_do_not_interrupt_coalescing() {
-    let mut echo = Vec::new();
-    PacketBuilder::ipv4(A, B, 64)
-        .icmpv4_echo_request(1, 2)
-        .write(&mut echo, &[7; 8])
-        .expect("write to a Vec");
-    let mut packets = TcpSegmentSpec::default().train(4);
-    packets.insert(2, echo);
-    assert_eq!(run_lengths(&packets), [4, 1]);
-    let mut echo = Vec::new();
-    PacketBuilder::ipv6([0x20; 16], [0x21; 16], 64)
-        .icmpv6_echo_request(1, 2)
-        .write(&mut echo, &[7; 8])
-        .expect("write to a Vec");
-    let mut packets = TcpSegmentSpec { v6: true, ..TcpSegmentSpec::default() }.train(4);
-    packets.insert(2, echo);
-    assert_eq!(run_lengths(&packets), [4, 1]);
+    for (v6, echo) in [(false, ip_packet(A, B, 64)), (true, ip_packet([0x20; 16], [0x21; 16], 64))] {
+        let mut packets = TcpSegmentSpec { v6, ..TcpSegmentSpec::default() }.train(4);
+        packets.insert(2, echo.echo_request(1, 2, &[7; 8]));
+        assert_eq!(run_lengths(&packets), [4, 1]);
+    }
     assert_eq!(run_lengths(&[vec![], vec![0x45], vec![0x60; 39]]), [1, 1, 1]);
 }
 
 #[test]
 fn interleaved_flows_are_each_coalesced() {
-    let trains: Vec<_> =
-        (0..8).map(|port| TcpSegmentSpec { port, ..TcpSegmentSpec::default() }.train(6)).collect();
-    let mixed: Vec<_> = (0..6).flat_map(|at| trains.iter().map(move |train| train[at].clone())).collect();
-    assert_eq!(run_lengths(&mixed), [6; 8]);
+    for (ports, packets) in [(0..8, 6), (4000..4064, 16)] {
+        let train = |port| TcpSegmentSpec { port, ..TcpSegmentSpec::default() }.train(packets);
+        let trains: Vec<_> = ports.map(train).collect();
+        let mixed: Vec<_> =
+            (0..packets).flat_map(|at| trains.iter().map(move |train| train[at].clone())).collect();
+        assert_eq!(run_lengths(&mixed), vec![packets; trains.len()]);
+    }
 }
 
 #[test]
 fn coalescing_stops_at_64_packets_or_65535_octets() {
-    assert_eq!(
-        run_lengths(&TcpSegmentSpec { payload: 10, ..TcpSegmentSpec::default() }.train(130)),
-        [64, 64, 2]
-    );
+    for (v6, payload, count, expected) in [
+        (false, 10, 130, &[64, 64, 2][..]),
+        (false, 1400, 60, &[46, 14]),
+        // 40 + 65,495 octets; one more does not fit.
+        (false, 13_099, 5, &[5]),
+        (false, 13_100, 5, &[4, 1]),
+        (true, 13_095, 5, &[5]),
+        (true, 13_096, 5, &[4, 1]),
+    ] {
+        let packets = TcpSegmentSpec { v6, payload, ..TcpSegmentSpec::default() }.train(count);
+        assert_eq!(run_lengths(&packets), expected, "{payload} octets each");
+    }
     let datagrams: Vec<_> = (0..70).map(|at| udp(true, 9, at, 10)).collect();
     assert_eq!(run_lengths(&datagrams), [64, 6]);
-    assert_eq!(
-        run_lengths(&TcpSegmentSpec { payload: 1400, ..TcpSegmentSpec::default() }.train(60)),
-        [46, 14]
-    );
-    // 40 + 65,495 octets; one more does not fit.
-    assert_eq!(run_lengths(&TcpSegmentSpec { payload: 13_099, ..TcpSegmentSpec::default() }.train(5)), [5]);
-    assert_eq!(
-        run_lengths(&TcpSegmentSpec { payload: 13_100, ..TcpSegmentSpec::default() }.train(5)),
-        [4, 1]
-    );
-    assert_eq!(
-        run_lengths(&TcpSegmentSpec { payload: 13_095, v6: true, ..TcpSegmentSpec::default() }.train(5)),
-        [5]
-    );
-    assert_eq!(
-        run_lengths(&TcpSegmentSpec { payload: 13_096, v6: true, ..TcpSegmentSpec::default() }.train(5)),
-        [4, 1]
-    );
 }
 
 #[test]

@@ -4,6 +4,10 @@ use std::assert_matches;
 
 use super::*;
 
+/// Addresses inside and outside the IPv6 prefix of session 13.
+const INSIDE: [u8; 16] = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
+const OUTSIDE: [u8; 16] = [0x20, 1, 0x0d, 0xb8, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+
 #[test]
 fn client_broadcasts_are_counted_as_harmless_link_scope_drops() {
     let mut bench = UplinkFixture::new();
@@ -18,7 +22,7 @@ fn client_broadcasts_are_counted_as_harmless_link_scope_drops() {
         (SUBSCRIBER, [192, 0, 2, 9], DropReason::Protected),
     ] {
         let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, to, 67));
-        assert_eq!(bench.input(&data(10, None, &frame)), UplinkAction::Drop(reason), "{to:?}");
+        assert_eq!(bench.input_frame(10, &frame), UplinkAction::Drop(reason), "{to:?}");
     }
 }
 
@@ -27,7 +31,7 @@ fn s_99_a_foreign_source_address_drops() {
     let mut bench = UplinkFixture::new();
     let mut verdict = |session: u16, source: [u8; 4]| {
         let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, [192, 0, 2, 9], 53));
-        bench.input(&data(session, None, &frame))
+        bench.input_frame(session, &frame)
     };
     assert_eq!(verdict(10, [10, 0, 0, 2]), UplinkAction::Drop(DropReason::SourceAddress));
     assert_eq!(verdict(10, [10, 8, 0, 7]), UplinkAction::Drop(DropReason::SourceAddress));
@@ -57,7 +61,7 @@ fn s_99_source_address_belongs_to_the_most_specific_route() {
             }
             std::net::IpAddr::V6(source) => in_ppp(&[0xff, 3, 0, 0x57], &udp6(source.octets(), FAR, 53)),
         };
-        matches!(bench.input(&data(session, None, &frame)), UplinkAction::Packet { .. })
+        matches!(bench.input_frame(session, &frame), UplinkAction::Packet { .. })
     };
     for (source, wide, narrow) in [
         ("10.8.0.7", false, true),
@@ -75,15 +79,13 @@ fn s_99_source_address_belongs_to_the_most_specific_route() {
 #[test]
 fn s_99_ipv6_source_check_allows_link_local_dhcpv6_and_rs() {
     let mut bench = UplinkFixture::new();
-    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
-    let outside = [0x20, 1, 0x0d, 0xb8, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1];
     let mut udp = |session: u16, source: [u8; 16], to: [u8; 16], port: u16| {
         let packet = udp6(source, to, port);
-        bench.input(&data(session, None, &in_ppp(&[0xff, 3, 0, 0x57], &packet)))
+        bench.input_frame(session, &in_ppp(&[0xff, 3, 0, 0x57], &packet))
     };
-    assert_matches!(udp(13, inside, FAR, 53), UplinkAction::Packet { .. });
+    assert_matches!(udp(13, INSIDE, FAR, 53), UplinkAction::Packet { .. });
     assert_matches!(
-        udp(13, outside, FAR, 53),
+        udp(13, OUTSIDE, FAR, 53),
         UplinkAction::ForeignSource { .. },
         "the subscriber gets an ICMP error"
     );
@@ -91,7 +93,7 @@ fn s_99_ipv6_source_check_allows_link_local_dhcpv6_and_rs() {
     assert_eq!(udp(10, LINK_LOCAL, GROUP, 547), UplinkAction::Drop(DropReason::NotOpen), "no IPv6 there");
     for source in [LINK_LOCAL, [0; 16]] {
         let frame = in_ppp(&[0x57], &icmp6(source, GROUP, 133));
-        assert_matches!(bench.input(&data(13, None, &frame)), UplinkAction::Ppp { .. });
+        assert_matches!(bench.input_frame(13, &frame), UplinkAction::Ppp { .. });
     }
     assert_eq!(bench.dropped(13, DropReason::SourceAddress), 1);
 }
@@ -99,35 +101,32 @@ fn s_99_ipv6_source_check_allows_link_local_dhcpv6_and_rs() {
 #[test]
 fn s_99_ipv6_gateway_answers_pings_only_from_valid_sources() {
     let mut bench = UplinkFixture::new();
-    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
-    let outside = [0x20, 1, 0x0d, 0xb8, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1];
     let subscriber = [0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9];
-    let mut ping = |source, to| bench.input(&data(13, None, &in_ppp(&[0x57], &icmp6(source, to, 128))));
-    for source in [subscriber, inside] {
+    let mut ping = |source, to| bench.input_frame(13, &in_ppp(&[0x57], &icmp6(source, to, 128)));
+    for source in [subscriber, INSIDE] {
         let verdict = ping(source, LINK_LOCAL);
         assert_matches!(verdict, UplinkAction::Echo { .. });
     }
-    assert_eq!(ping(outside, LINK_LOCAL), UplinkAction::Drop(DropReason::SourceAddress));
+    assert_eq!(ping(OUTSIDE, LINK_LOCAL), UplinkAction::Drop(DropReason::SourceAddress));
     assert_eq!(ping(LINK_LOCAL, subscriber), UplinkAction::Drop(DropReason::LinkScope));
 }
 
 #[test]
 fn link_scope_ipv6_never_reaches_the_core() {
     let mut bench = UplinkFixture::new();
-    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
     let other = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1];
     let cases = [
         (LINK_LOCAL, GROUP, "to a group"),
         (LINK_LOCAL, FAR, "from the link"),
-        (inside, LINK_LOCAL, "to the link"),
-        (inside, GROUP, "from an address of its own to a group"),
+        (INSIDE, LINK_LOCAL, "to the link"),
+        (INSIDE, GROUP, "from an address of its own to a group"),
         ([0; 16], FAR, "from nowhere"),
-        (inside, [0; 16], "to nowhere"),
-        (inside, other, "to a prefix of its own"),
+        (INSIDE, [0; 16], "to nowhere"),
+        (INSIDE, other, "to a prefix of its own"),
     ];
     for (source, to, what) in cases {
         let frame = in_ppp(&[0x57], &udp6(source, to, 53));
-        let verdict = bench.input(&data(13, None, &frame));
+        let verdict = bench.input_frame(13, &frame);
         assert_eq!(verdict, UplinkAction::Drop(DropReason::LinkScope), "{what}");
     }
 }
@@ -135,43 +134,32 @@ fn link_scope_ipv6_never_reaches_the_core() {
 #[test]
 fn s_139_subscriber_cannot_act_as_ipv6_router_or_dhcpv6_server() {
     let mut bench = UplinkFixture::new();
-    let inside = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
     for packet in [
         icmp6(LINK_LOCAL, GROUP, 134),
-        icmp6(inside, FAR, 134),
+        icmp6(INSIDE, FAR, 134),
         icmp6(LINK_LOCAL, GROUP, 137),
         udp6(LINK_LOCAL, GROUP, 546),
-        udp6(inside, FAR, 546),
+        udp6(INSIDE, FAR, 546),
     ] {
-        let verdict = bench.input(&data(13, None, &in_ppp(&[0x57], &packet)));
+        let verdict = bench.input_frame(13, &in_ppp(&[0x57], &packet));
         assert_eq!(verdict, UplinkAction::Drop(DropReason::Guard));
     }
 }
 
 fn udp6(source: [u8; 16], to: [u8; 16], port: u16) -> Vec<u8> {
-    let mut packet = Vec::new();
-    PacketBuilder::ipv6(source, to, 1).udp(546, port).write(&mut packet, &[1]).expect("write to a Vec");
-    packet
+    ip_packet(source, to, 1).udp(546, port, &[1])
 }
 
 fn icmp6(source: [u8; 16], to: [u8; 16], kind: u8) -> Vec<u8> {
-    let mut packet = Vec::new();
-    PacketBuilder::ipv6(source, to, 255)
-        .icmpv6_raw(kind, 0, [0; 4])
-        .write(&mut packet, &[])
-        .expect("write to a Vec");
-    packet
+    ip_packet(source, to, 255).icmp(kind, 0, &[])
 }
 
 #[test]
 fn the_ppp_protocol_and_the_ip_version_must_agree() {
     let mut bench = UplinkFixture::new();
     let frame = in_ppp(&[0x57], &ipv4(SUBSCRIBER, [192, 0, 2, 9], 53));
-    assert_eq!(bench.input(&data(10, None, &frame)), UplinkAction::Drop(DropReason::MalformedIp));
-    assert_eq!(
-        bench.input(&data(10, None, &[0x21, 0x45, 0, 0])),
-        UplinkAction::Drop(DropReason::MalformedIp)
-    );
+    assert_eq!(bench.input_frame(10, &frame), UplinkAction::Drop(DropReason::MalformedIp));
+    assert_eq!(bench.input_frame(10, &[0x21, 0x45, 0, 0]), UplinkAction::Drop(DropReason::MalformedIp));
 }
 
 #[test]

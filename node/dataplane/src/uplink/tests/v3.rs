@@ -98,7 +98,7 @@ fn v_05_another_address_or_transport_is_dropped() {
 #[test]
 fn v_06_data_with_the_wrong_l2tp_version_for_its_tunnel_is_dropped() {
     assert_eq!(
-        v3_fixture(Transport::Udp).input(&data(10, None, &from_subscriber())),
+        v3_fixture(Transport::Udp).input_frame(10, &from_subscriber()),
         UplinkAction::Drop(DropReason::Version)
     );
     assert_eq!(UplinkFixture::new().input(&message(0)), UplinkAction::Drop(DropReason::Version));
