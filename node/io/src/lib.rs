@@ -57,6 +57,8 @@ pub mod socket;
 mod steering;
 #[deny(unsafe_code)]
 pub mod tasks;
+#[cfg(test)]
+mod test_namespace;
 pub mod trunk;
 pub mod tun;
 pub mod vrf;

@@ -504,7 +504,7 @@ mod tests {
     #[test]
     #[ignore = "needs root: run by the test command"]
     fn few_shards_receive_ip_protocol_115_and_all_send_it() {
-        nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+        crate::test_namespace::enter_namespace();
         let mut netlink = crate::netlink::Netlink::open().expect("a netlink socket");
         netlink.set_link(1, true).expect("the loopback interface");
         for addresses in [["0.0.0.0", "192.0.2.1", "192.0.2.2"], ["::", "2001:db8::1", "2001:db8::2"]] {

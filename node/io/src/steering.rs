@@ -165,6 +165,11 @@ mod tests {
     /// Interprets the classic BPF instructions that the program uses. `network` is the packet from its IP
     /// header on, and `payload` is the UDP payload.
     fn run(program: &[sock_filter], network: &[u8], payload: &[u8]) -> u32 {
+        // A load beyond the end of the packet makes the program return 0.
+        try_run(program, network, payload).unwrap_or(0)
+    }
+
+    fn try_run(program: &[sock_filter], network: &[u8], payload: &[u8]) -> Option<u32> {
         let load = |at: u32, size: usize| -> Option<u32> {
             let signed = at as i32;
             let (data, at) =
@@ -177,18 +182,9 @@ mod tests {
             let k = instruction.k;
             at += 1;
             match instruction.code {
-                code::LOAD_HALF => match load(k, 2) {
-                    Some(value) => a = value,
-                    None => return 0,
-                },
-                code::LOAD_HALF_AT_X => match load(k.wrapping_add(x), 2) {
-                    Some(value) => a = value,
-                    None => return 0,
-                },
-                code::LOAD_X_IPV4_HEADER => match load(k, 1) {
-                    Some(value) => x = (value & 0xf) * 4,
-                    None => return 0,
-                },
+                code::LOAD_HALF => a = load(k, 2)?,
+                code::LOAD_HALF_AT_X => a = load(k.wrapping_add(x), 2)?,
+                code::LOAD_X_IPV4_HEADER => x = (load(k, 1)? & 0xf) * 4,
                 code::LOAD_MEMORY => a = memory[k as usize],
                 code::STORE => memory[k as usize] = a,
                 code::ADD_X => a = a.wrapping_add(x),
@@ -201,7 +197,7 @@ mod tests {
                     at += usize::from(if a & k != 0 { instruction.jt } else { instruction.jf })
                 }
                 code::TO_X => x = a,
-                code::RETURN => return a,
+                code::RETURN => return Some(a),
                 other => panic!("instruction {other:#x} is not used"),
             }
         }

@@ -214,14 +214,12 @@ pub fn link_address(interface: u32) -> SockAddr {
 
 #[cfg(test)]
 mod tests {
-    use nix::sched::{CloneFlags, unshare};
-
     use super::*;
 
     #[test]
     #[ignore = "needs root: run by the test command"]
     fn only_shards_with_a_vlan_get_a_socket_and_keep_it() {
-        unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+        crate::test_namespace::enter_namespace();
         let trunk = |vlans: &[u16], known: Option<&Trunk>| {
             let vlans = vlans.iter().copied().filter_map(Vlan::new).collect();
             let sockets = TrunkSockets::for_vlans(1, &vlans, 64, known.map(|known| &*known.sockets));

@@ -80,23 +80,10 @@ impl Layout {
 #[cfg(test)]
 mod tests {
     use std::net::UdpSocket;
-    use std::process::Command;
     use std::time::Duration;
 
-    use nix::sched::{CloneFlags, unshare};
-
     use super::*;
-
-    /// Moves this thread to a new network namespace, and runs a script there.
-    fn enter_namespace(script: &str) {
-        unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-        shell(script);
-    }
-
-    fn shell(script: &str) {
-        let status = Command::new("sh").args(["-ec", script]).status();
-        assert!(status.expect("sh").success(), "{script}");
-    }
+    use crate::test_namespace::{enter_namespace, shell};
 
     /// Returns an IPv4 and an IPv6 socket that are connected to a port of the LNS.
     fn connect(port: u16) -> [UdpSocket; 2] {
@@ -124,10 +111,12 @@ mod tests {
                 "ip addr add 192.0.2.{host}/24 dev wire; ip addr add 2001:db8::{host}/64 dev wire nodad; ip link set wire up"
             )
         };
-        enter_namespace("ip link set lo up");
+        enter_namespace();
+        shell("ip link set lo up");
         let (lns, lac) = (nix::unistd::gettid(), configure(2));
         let lac = std::thread::spawn(move || {
-            enter_namespace(&format!("ip link add wire type veth peer name wire netns {lns}; {lac}"));
+            enter_namespace();
+            shell(&format!("ip link add wire type veth peer name wire netns {lns}; {lac}"));
             [1701, 1702].map(connect)
         });
         let [l2tp, other] = lac.join().expect("the LAC's sockets");

@@ -193,6 +193,7 @@ fn parse_gateway(attributes: &[u8], family: AddressFamily) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::netlink::attributes;
 
     const ROUTER: [u8; 4] = [10, 1, 1, 1];
 
@@ -200,15 +201,11 @@ mod tests {
     fn route_reply(kind: u8, flags: u32) -> Vec<u8> {
         let mut answer = vec![libc::AF_INET as u8, 16, 0, 0, 0, 0, 0, kind];
         answer.extend(flags.to_ne_bytes());
-        for (kind, value) in [
-            (libc::RTA_DST, [10, 10, 0, 0]),
-            (libc::RTA_OIF, 7u32.to_ne_bytes()),
-            (libc::RTA_GATEWAY, ROUTER),
-        ] {
-            answer.extend(8u16.to_ne_bytes());
-            answer.extend(kind.to_ne_bytes());
-            answer.extend(value);
-        }
+        answer.extend(attributes(&[
+            (libc::RTA_DST, vec![10, 10, 0, 0]),
+            (libc::RTA_OIF, 7u32.to_ne_bytes().to_vec()),
+            (libc::RTA_GATEWAY, ROUTER.to_vec()),
+        ]));
         answer
     }
 
@@ -234,12 +231,7 @@ mod tests {
         let route = |attributes: &[u8]| [&[0; ROUTE_HEADER], attributes].concat();
         let routers = |attributes: &[u8]| routers(&route(attributes), AddressFamily::Inet);
         let hops = |attributes: &[u8]| hops(&route(attributes), AddressFamily::Inet);
-        let attribute = |kind: u16, value: &[u8]| {
-            let length = (4 + value.len()) as u16;
-            let mut octets = [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), value].concat();
-            octets.resize(octets.len().next_multiple_of(4), 0);
-            octets
-        };
+        let attribute = |kind: u16, value: &[u8]| attributes(&[(kind, value.to_vec())]);
         let next_hop = |attributes: Vec<u8>| {
             let length = (NEXT_HOP_HEADER + attributes.len()) as u16;
             let interface = 7u32.to_ne_bytes();

@@ -175,9 +175,7 @@ mod tests {
     fn route(table: u8, to: [u8; 4], length: u8) -> Vec<u8> {
         let mut route = vec![0; ROUTE_HEADER];
         (route[0], route[1], route[4]) = (libc::AF_INET as u8, length, table);
-        route.extend(8u16.to_ne_bytes());
-        route.extend(libc::RTA_DST.to_ne_bytes());
-        route.extend(to);
+        route.extend(crate::netlink::attributes(&[(libc::RTA_DST, to.to_vec())]));
         route
     }
 

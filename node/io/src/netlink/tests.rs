@@ -2,13 +2,12 @@
 
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixDatagram;
-use std::process::Command;
 
 use holdfast_dataplane::vrf::{DAEMON_MAC, VrfId};
-use nix::sched::{CloneFlags, unshare};
 
 use super::ipsec::{Policy, XfrmNotification};
 use super::*;
+use crate::test_namespace::{enter_namespace, shell};
 
 const DONE: u16 = libc::NLMSG_DONE as u16;
 const ERROR: u16 = libc::NLMSG_ERROR as u16;
@@ -41,9 +40,8 @@ fn dump(netlink: &mut Netlink) -> io::Result<Vec<Vec<u8>>> {
 
 /// Moves this thread to a new network namespace, and runs a script there. `$ODD` is a name that is not UTF-8.
 fn in_namespace(script: &str) -> Netlink {
-    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-    let script = format!("ODD=$(printf 'caf\\351'); ip link set lo up\n{script}");
-    assert!(Command::new("sh").args(["-ec", &script]).status().expect("sh").success(), "{script}");
+    enter_namespace();
+    shell(&format!("ODD=$(printf 'caf\\351'); ip link set lo up\n{script}"));
     Netlink::open().expect("a socket")
 }
 

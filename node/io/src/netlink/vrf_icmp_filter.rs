@@ -122,14 +122,12 @@ impl Errors {
 
 #[cfg(test)]
 mod tests {
-    use nix::sched::{CloneFlags, unshare};
-
     use super::*;
 
     #[test]
     #[ignore = "needs root: run by the test command"]
     fn the_filter_returns_after_a_flush_and_leaves_the_fast_path_on() {
-        unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+        crate::test_namespace::enter_namespace();
         crate::netlink::suppress_port_unreachable("tun0", &[1701]).expect("nftables");
         let mut netlink = crate::netlink::Netlink::open_protocol(libc::NETLINK_NETFILTER).expect("nftables");
         let mut filter = VrfIcmpFilter::new("tun0");

@@ -6,19 +6,19 @@
 
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
-use std::process::Command;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use etherparse::PacketBuilder;
 use holdfast_dataplane::uplink::ShardSettings;
 use holdfast_dataplane::xdp::{MapUpdate, XdpUpdateTranslator};
 use holdfast_dataplane::{ForwardingTable, SessionEntry, SharedSessionState, TableUpdate, TunnelEntry};
 use md5::{Digest, Md5};
-use nix::sched::{CloneFlags, unshare};
 
 use super::program::{OBJECT, XdpProgram, wait_for_packets};
-use super::{ConfiguredAddresses, FastPathConfig, XdpAttachment, XdpRestartState};
-use crate::samples::entries::tunnel;
+use super::{ConfiguredAddresses, FastPath, FastPathConfig, XdpAttachment, XdpRestartState};
+use crate::samples::builder::ip_packet;
+use crate::samples::entries::{session, tunnel};
+use crate::samples::packets::udp;
+use crate::test_namespace::{enter_namespace, shell};
 
 mod audit;
 mod concurrent_updates;
@@ -61,8 +61,7 @@ static NOTHING_EXPECTED: ConfiguredAddresses = ConfiguredAddresses {
 };
 
 /// A script that places the LNS of [`tunnel`] between its LAC (192.0.2.1 or 2001:db8:1::1) and the core.
-const NETWORK: &str = "set -e
-ip link set lo up
+const NETWORK: &str = "ip link set lo up
 ip link add access address 02:00:00:00:00:09 type veth peer name lac
 ip link add core address 02:00:00:00:00:09 type veth peer name isp
 for interface in access lac core isp; do ip link set $interface up; done
@@ -82,9 +81,8 @@ echo 1 >/proc/sys/net/ipv6/conf/all/forwarding";
 
 /// Moves this thread to a new network namespace and builds the test network there.
 fn build_network() {
-    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-    let built = Command::new("sh").args(["-c", NETWORK]).output().expect("sh and ip are installed");
-    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+    enter_namespace();
+    shell(NETWORK);
     ["lac", "isp"].into_iter().for_each(enable_gro);
 }
 
@@ -93,15 +91,10 @@ fn enable_gro(interface: &str) {
     const ETHTOOL_SGRO: u32 = 0x2c;
     let mut value = [ETHTOOL_SGRO, 1];
     let socket = std::net::UdpSocket::bind("0.0.0.0:0").expect("a socket");
+    let mut request = crate::tun::new_ifreq(interface);
+    request.ifr_ifru.ifru_data = value.as_mut_ptr().cast();
     // SAFETY: the kernel reads two words through the pointer, which is valid during the call.
-    let done = unsafe {
-        let mut request: libc::ifreq = std::mem::zeroed();
-        for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {
-            *to = from as libc::c_char;
-        }
-        request.ifr_ifru.ifru_data = value.as_mut_ptr().cast();
-        libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL as _, &raw mut request)
-    };
+    let done = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL as _, &raw mut request) };
     assert_eq!(done, 0, "{}", std::io::Error::last_os_error());
 }
 
@@ -112,18 +105,46 @@ fn interfaces() -> [String; 2] {
 const CAPACITY: holdfast_dataplane::xdp::XdpSessionCapacity =
     holdfast_dataplane::xdp::XdpSessionCapacity::new(200_000);
 
+static LISTEN: LazyLock<[SocketAddr; 1]> = LazyLock::new(|| [tunnel(4).local.expect("an address")]);
+
 /// Builds a configuration without a TUN device. Subscriber packets are routed as if they arrived on the
 /// access interface.
-fn config<'a>(interfaces: &'a [String], listen: &'a [SocketAddr]) -> FastPathConfig<'a> {
+fn config(interfaces: &[String]) -> FastPathConfig<'_> {
     FastPathConfig {
         interfaces,
         tun: "access",
-        listen,
+        listen: LISTEN.as_slice(),
         expected: &NOTHING_EXPECTED,
         simulates_resets: false,
         is_standalone: true,
         capacity: CAPACITY,
     }
+}
+
+/// Starts a fast path without a forwarding deadline.
+fn start_with(config: FastPathConfig<'_>, succession: XdpRestartState) -> FastPath {
+    FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), succession).expect("XDP starts")
+}
+
+/// Tunnel 4, over IPv4 or IPv6.
+fn tunnel_over(is_ipv6: bool) -> TunnelEntry {
+    let mut entry = tunnel(4);
+    if is_ipv6 {
+        entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
+        entry.local = "[2001:db8:1::9]:1701".parse().ok();
+    }
+    entry
+}
+
+/// Session 11 of tunnel 4, with the IPv4 address from which the sample packets come.
+fn ipv4_session() -> SessionEntry {
+    session(4, 11, [10, 0, 0, 1])
+}
+
+/// Like [`ipv4_session`], and also with the IPv6 prefix of the sample packets.
+fn dual_stack_session() -> SessionEntry {
+    let routes = vec!["2020:2020::/32".parse().expect("a prefix")];
+    SessionEntry { ipv6: true, routes, ..ipv4_session() }
 }
 
 /// Test fixture: the XDP program and a slow-path forwarding table, which receive the same updates.
@@ -151,16 +172,15 @@ impl XdpFixture {
     }
 
     fn load(interfaces: &[String], is_standalone: bool) -> Self {
-        let listen = [tunnel(4).local.expect("an address")];
-        let config = FastPathConfig { is_standalone, ..config(interfaces, &listen) };
+        let config = FastPathConfig { is_standalone, ..config(interfaces) };
         let mut kernel = XdpProgram::load(config).expect("the XDP program loads");
         let _hooks = kernel.attach(interfaces).expect("veth supports XDP");
         kernel.set_lease(u64::MAX).expect("a map");
         Self {
             kernel,
             _hooks,
-            plan: XdpUpdateTranslator::new(&listen, CAPACITY).with_trunks(interfaces),
-            table: ForwardingTable::new(&listen),
+            plan: XdpUpdateTranslator::new(config.listen, CAPACITY).with_trunks(interfaces),
+            table: ForwardingTable::new(config.listen),
             retired: Vec::new(),
         }
     }
@@ -197,28 +217,41 @@ impl XdpFixture {
 
 /// Builds the Ethernet frame of a datagram from the LAC.
 fn from_lac(entry: &TunnelEntry, tos: u8, payload: &[u8]) -> Vec<u8> {
-    let mut outer = Vec::new();
     let (from, to) = (entry.peer, entry.local.expect("an address"));
-    match (from, to) {
-        (SocketAddr::V4(from), SocketAddr::V4(to)) => {
-            PacketBuilder::ipv4(from.ip().octets(), to.ip().octets(), 64)
-                .udp(from.port(), to.port())
-                .write(&mut outer, payload)
-                .expect("write to a Vec");
-            outer[1] = tos;
-            holdfast_dataplane::ip::set_checksum(&mut outer[..20]);
-        }
-        (SocketAddr::V6(from), SocketAddr::V6(to)) => {
-            PacketBuilder::ipv6(from.ip().octets(), to.ip().octets(), 64)
-                .udp(from.port(), to.port())
-                .write(&mut outer, payload)
-                .expect("write to a Vec");
-            outer[0] |= tos >> 4;
-            outer[1] |= tos << 4;
-        }
-        _ => panic!("both ends of a tunnel are of one family"),
+    let mut outer = ip_packet(from.ip(), to.ip(), 64).udp(from.port(), to.port(), payload);
+    if from.is_ipv4() {
+        outer[1] = tos;
+        holdfast_dataplane::ip::set_checksum(&mut outer[..20]);
+    } else {
+        outer[0] |= tos >> 4;
+        outer[1] |= tos << 4;
     }
     ethernet(&outer)
+}
+
+/// Wraps a packet in an L2TP data message of session 11 in tunnel 4.
+fn message(packet: &[u8]) -> Vec<u8> {
+    let protocol = if packet[0] >> 4 == 4 { 0x21 } else { 0x57 };
+    [&[0, 2, 0, 4, 0, 11, 0xff, 3, 0, protocol][..], packet].concat()
+}
+
+/// Builds the Ethernet frame in which the LAC delivers a packet of session 11.
+fn upstream(packet: &[u8]) -> Vec<u8> {
+    from_lac(&tunnel(4), 0, &message(packet))
+}
+
+/// Returns the packet with its source and destination addresses swapped.
+fn swap_addresses(packet: &[u8]) -> Vec<u8> {
+    let mut packet = packet.to_vec();
+    let (at, length) = if packet[0] >> 4 == 4 { (12, 4) } else { (8, 16) };
+    let (from, to) = packet[at..at + 2 * length].split_at_mut(length);
+    from.swap_with_slice(to);
+    packet
+}
+
+/// A UDP packet of `bytes` for the subscriber of [`udp`], from this port. Its checksums are right.
+fn reply(is_v6: bool, port: u16, bytes: usize) -> Vec<u8> {
+    swap_addresses(&udp(is_v6, port, 7, bytes - if is_v6 { 48 } else { 28 }))
 }
 
 /// Wraps a packet in an Ethernet frame addressed to [`OWN`].

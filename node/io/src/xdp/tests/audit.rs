@@ -8,7 +8,6 @@ use holdfast_dataplane::vrf::VrfId;
 use holdfast_dataplane::xdp::audit::differences;
 
 use super::*;
-use crate::samples::entries::session;
 use crate::samples::filters::filter;
 
 #[test]
@@ -17,7 +16,7 @@ fn audit_finds_a_lost_rate_limit_wrong_keys_and_wrong_rules() {
     let routes = ["10.1.0.0/22", "2020:2020::/32"].map(|net| net.parse().expect("a prefix")).to_vec();
     let private = SessionEntry { vrf: VrfId(3), routes: routes.clone(), ..session(4, 12, [10, 0, 0, 1]) };
     let limits = RateLimits::new((0, 0), (5_000_000, 0));
-    let entry = SessionEntry { limits, routes, filters: 1, ..session(4, 11, [10, 0, 0, 1]) };
+    let entry = SessionEntry { limits, routes, filters: 1, ..ipv4_session() };
     let mut bed = XdpFixture::new(&[tunnel(4)], &[entry.clone(), private]);
     let no_mail = filter(&["deny in tcp from any to any 25"], DenyReply::Silence);
     bed.apply(TableUpdate::Filters(1, Arc::new(FilterSet::Filters(vec![no_mail]))));

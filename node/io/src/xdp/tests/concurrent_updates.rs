@@ -5,10 +5,7 @@ use std::time::{Duration, Instant};
 
 use aya::Ebpf;
 
-use super::slow_path_parity::swap_addresses;
 use super::*;
-use crate::samples::entries::session;
-use crate::samples::packets::udp;
 use crate::xdp::nic_attachment::index_of;
 use crate::xdp::program::run_on_packet;
 
@@ -30,7 +27,7 @@ fn subscribers() -> [SessionEntry; 3] {
 fn the_lookup_maps_of_an_earlier_process_are_emptied() {
     let mut sessions = subscribers();
     sessions[0].routes = vec!["2001:db8:7::/56".parse().expect("a network")];
-    let bed = XdpFixture::new(&[super::v3::tunnel_over(true)], &sessions);
+    let bed = XdpFixture::new(&[tunnel_over(true)], &sessions);
     let deleted = || {
         let maps = bed.kernel.maps.lookups.iter();
         maps.map(|map| crate::xdp::map_cleanup::empty(map).expect("a map")).collect::<Vec<_>>()

@@ -8,11 +8,8 @@ use std::collections::BTreeSet;
 use nix::sys::socket::{MsgFlags, recv};
 
 use super::end_to_end::raw_socket;
-use super::limits::message;
-use super::nic_detection::{add_session, shell, wait_for};
+use super::nic_detection::{add_session, wait_for};
 use super::*;
-use crate::samples::packets::udp;
-use crate::xdp::FastPath;
 
 /// The router is reached through VLAN 7 on a bond of two members. `balance-xor` picks a member with the same
 /// hash as `802.3ad`, but needs no LACP partner.
@@ -46,10 +43,7 @@ fn vlan_on_a_bond_uses_all_members_with_the_suggested_hash_policy() {
     shell(BOND);
     ["far1", "far2"].into_iter().for_each(enable_gro);
     let interfaces = ["access", "bond0"].map(str::to_owned);
-    let listen = [tunnel(4).local.expect("an address")];
-    let config = config(&interfaces, &listen);
-    let fast = FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), XdpRestartState::default());
-    let fast = fast.expect("the XDP program loads");
+    let fast = start_with(config(&interfaces), XdpRestartState::default());
     add_session(&fast);
 
     let text = wait_for(&fast, "refused", |status| status.why.is_some());
@@ -62,7 +56,7 @@ fn vlan_on_a_bond_uses_all_members_with_the_suggested_hash_policy() {
     let mut used = BTreeSet::new();
     for flow in 0..32 {
         let packet = udp(false, 4000 + 101 * flow, 7, 50);
-        nix::unistd::write(&lac, &from_lac(&tunnel(4), 0, &message(&packet))).expect("the frame is sent");
+        nix::unistd::write(&lac, &upstream(&packet)).expect("the frame is sent");
         let member = (0..10_000).find_map(|_| {
             std::thread::sleep(std::time::Duration::from_millis(1));
             far.iter().position(|socket| has_arrived(socket, &packet[20..]))

@@ -1,8 +1,6 @@
 //! Tests that send packets through real interfaces and check that they arrive.
 
 use std::os::fd::{FromRawFd, OwnedFd};
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use nix::net::if_::if_nametoindex;
@@ -11,9 +9,6 @@ use nix::sys::socket::{MsgFlags, setsockopt};
 use nix::sys::time::{TimeVal, TimeValLike};
 
 use super::*;
-use crate::samples::entries::session;
-use crate::samples::packets::udp;
-use crate::xdp::FastPath;
 
 /// Receive buffer size in bytes. Linux 6.1 charges about 2,000 bytes per frame.
 const RECEIVE_BUFFER: usize = 4 << 20;
@@ -54,12 +49,8 @@ fn packets_are_forwarded_and_counted_until_the_session_ends() {
     const PACKETS: u64 = 150;
     build_network();
     let (lac, isp) = (raw_socket("lac"), raw_socket("isp"));
-    let listen = [tunnel(4).local.expect("an address")];
-    let interfaces = interfaces();
-    let (config, forward_until) = (config(&interfaces, &listen), Arc::new(AtomicU64::new(u64::MAX)));
-    let fast = FastPath::start(config, forward_until, Arc::default(), XdpRestartState::default())
-        .expect("XDP starts");
-    let entry = session(4, 11, [10, 0, 0, 1]);
+    let fast = start_with(config(&interfaces()), XdpRestartState::default());
+    let entry = ipv4_session();
     let carrier = tunnel(4);
     fast.update(TableUpdate::Tunnel(carrier.clone()));
     fast.update(TableUpdate::Session(entry.clone()));
@@ -68,8 +59,7 @@ fn packets_are_forwarded_and_counted_until_the_session_ends() {
     std::thread::sleep(Duration::from_millis(100));
 
     let packet = udp(false, 4000, 7, 50);
-    let message = [&[0, 2, 0, 4, 0, 11, 0xff, 3, 0, 0x21][..], &packet].concat();
-    let frame = from_lac(&tunnel(4), 0, &message);
+    let frame = upstream(&packet);
     let send = || {
         for _ in 0..PACKETS {
             nix::unistd::write(&lac, &frame).expect("the frame is sent");
@@ -88,9 +78,7 @@ fn packets_are_forwarded_and_counted_until_the_session_ends() {
     assert!(is_heard);
 
     // A changed session keeps its counters, and a removed session is no longer forwarded.
-    let mut changed = entry.clone();
-    changed.mss_clamp = false;
-    fast.update(TableUpdate::Session(changed));
+    fast.update(TableUpdate::Session(SessionEntry { mss_clamp: false, ..entry.clone() }));
     assert_eq!((send(), received()), (PACKETS, (2 * PACKETS, 2 * octets)));
     fast.update(TableUpdate::RemoveSession(entry.tunnel, entry.session));
     assert_eq!((send(), received()), (0, (2 * PACKETS, 2 * octets)));

@@ -9,15 +9,13 @@ use holdfast_dataplane::ethernet::{
 use holdfast_protocol::SessionIds;
 use holdfast_protocol::v3::{Format, Transport};
 
-use super::nic_detection::shell;
-use super::v3::{from_peer, message_to, tunnel_over};
+use super::v3::{from_peer, message_to};
 use super::*;
 use crate::netlink::{Netlink, guard_ports};
-use crate::samples::entries::{PEER_ID, format, pseudowire, session, session_id, tunnel_id};
-use crate::samples::packets::udp;
+use crate::samples::entries::{PEER_ID, format, pseudowire, session_id, tunnel_id};
+use crate::xdp::UsableTrunk;
 use crate::xdp::transmit_queues::ALL_CPUS;
 use crate::xdp::trunks::TrunkBpfMaps;
-use crate::xdp::{FastPath, UsableTrunk};
 
 const OWN_ID: u32 = 0x0004_000b;
 const STATIC_ID: u32 = 77;
@@ -73,8 +71,7 @@ fn attach(
     (transport, format): (Transport, Format),
     circuit: impl FnOnce(&TunnelEntry) -> EthernetPseudowireEntry,
 ) {
-    let mut owner = session(4, 11, [10, 0, 0, 1]);
-    owner.address = None;
+    let mut owner = SessionEntry { address: None, ..ipv4_session() };
     pseudowire(entry, &mut owner, transport, format, format);
     bed.apply(TableUpdate::RemoveTunnel(entry.tunnel));
     bed.apply(TableUpdate::Tunnel(entry.clone()));
@@ -213,12 +210,11 @@ fn partial_checksum_from_the_trunk_is_completed() {
 #[ignore = "needs root: run by the test command"]
 fn ethernet_fast_path_needs_a_standalone_node_and_vlan_offload_disabled() {
     let _far = nic_detection::build(&["lac", "isp"]);
-    let (interfaces, listen) = (add_trunk(), [tunnel(4).local.expect("an address")]);
+    let interfaces = add_trunk();
     let expected = ConfiguredAddresses { trunks: vec!["trunk".to_owned()], ..ConfiguredAddresses::default() };
     let start = |is_standalone| {
-        let config = FastPathConfig { expected: &expected, is_standalone, ..config(&interfaces, &listen) };
-        FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), XdpRestartState::default())
-            .expect("XDP starts")
+        let config = FastPathConfig { expected: &expected, is_standalone, ..config(&interfaces) };
+        start_with(config, XdpRestartState::default())
     };
     let status = |fast: &FastPath| {
         fast.reconfigure(expected.clone());

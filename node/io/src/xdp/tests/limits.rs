@@ -1,6 +1,5 @@
 //! Tests of rate limits and filters on the fast path.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_dataplane::DropReason;
@@ -8,29 +7,12 @@ use holdfast_dataplane::filter::{DenyReply, Direction, FilterSet, PacketFields, 
 use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::rate::RateLimits;
 use proptest::prelude::*;
-use proptest::test_runner::{Config, TestError, TestRunner};
+use proptest::test_runner::{Config, TestRunner};
 
 use super::*;
 use crate::clock;
-use crate::samples::entries::session;
 use crate::samples::filters::filter;
-use crate::samples::packets::udp;
 use crate::samples::random::{any_packet_spec, packets};
-
-/// Wraps a packet in an L2TP data message of session 11 in tunnel 4.
-pub(super) fn message(packet: &[u8]) -> Vec<u8> {
-    let protocol = if packet[0] >> 4 == 4 { 0x21 } else { 0x57 };
-    [&[0, 2, 0, 4, 0, 11, 0xff, 3, 0, protocol][..], packet].concat()
-}
-
-/// A UDP packet of `bytes` for the subscriber of [`udp`], from this port. Its checksums are right.
-pub(super) fn reply(is_v6: bool, port: u16, bytes: usize) -> Vec<u8> {
-    let (header, addresses) = if is_v6 { (48, 8..40) } else { (28, 12..20) };
-    let mut packet = udp(is_v6, port, 7, bytes - header);
-    let (from, to) = packet[addresses.clone()].split_at_mut(addresses.len() / 2);
-    from.swap_with_slice(to);
-    packet
-}
 
 fn rule() -> impl Strategy<Value = String> {
     let word = |words: &[&'static str]| prop::sample::select(words.to_vec());
@@ -51,9 +33,7 @@ fn rule() -> impl Strategy<Value = String> {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn filters_give_the_same_verdicts_as_on_the_slow_path() {
-    let mut owner = session(4, 11, [10, 0, 0, 1]);
-    (owner.filters, owner.ipv6) = (7, true);
-    owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
+    let owner = SessionEntry { filters: 7, ..dual_stack_session() };
     let bed = std::cell::RefCell::new(XdpFixture::new(&[tunnel(4)], &[owner]));
     let counts = std::cell::Cell::new([0; 2]);
     let rules = || prop::collection::vec(rule(), 0..5);
@@ -68,7 +48,7 @@ fn filters_give_the_same_verdicts_as_on_the_slow_path() {
         bed.apply(TableUpdate::Filters(7, set.clone()));
         for packet in packets(&steps) {
             let before = bed.count("filter");
-            let (verdict, _) = bed.kernel.test_run("access", &from_lac(&tunnel(4), 0, &message(&packet)));
+            let (verdict, _) = bed.kernel.test_run("access", &upstream(&packet));
             let is_denied = bed.count("filter") > before;
             if verdict != REDIRECT && !is_denied {
                 continue;
@@ -82,11 +62,7 @@ fn filters_give_the_same_verdicts_as_on_the_slow_path() {
         }
         Ok(())
     });
-    match outcome {
-        Ok(()) => {}
-        Err(TestError::Fail(reason, case)) => panic!("{reason}\n{case:#?}"),
-        Err(other) => panic!("{other}"),
-    }
+    outcome.unwrap_or_else(|error| panic!("{error}"));
     let [denied, passed] = counts.get();
     assert!(denied > 100 && passed > 100, "{denied} {passed}");
 }
@@ -98,7 +74,7 @@ fn fast_and_slow_path_share_one_rate_limit() {
     const RATE: u64 = 10;
     let packet = udp(false, 4000, 7, 72);
     assert_eq!(packet.len(), 100);
-    let mut owner = session(4, 11, [10, 0, 0, 1]);
+    let mut owner = ipv4_session();
     owner.limits = RateLimits::new((RATE * 8, 1_000), (RATE * 8, 1_000));
     let shared = owner.shared.clone();
     let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
@@ -106,7 +82,7 @@ fn fast_and_slow_path_share_one_rate_limit() {
         (0..20).map(|_| bed.kernel.test_run(interface, frame).0).collect()
     };
 
-    let up = verdicts("access", &from_lac(&tunnel(4), 0, &message(&packet)));
+    let up = verdicts("access", &upstream(&packet));
     assert_eq!(up, [vec![REDIRECT; 6], vec![PASS; 11], vec![DROP; 3]].concat(), "the last ones are a flood");
     assert_eq!(shared.totals().dropped(DropReason::RateUp), 3);
     let down = verdicts("core", &ethernet(&reply(false, 4000, packet.len())));
@@ -126,7 +102,7 @@ fn fast_and_slow_path_charge_the_same_access_line_overhead() {
     use holdfast_dataplane::rate::{AccessLine, Medium, RateLimit, TokenBucket};
 
     let packet = udp(false, 4000, 7, 29);
-    let frame = from_lac(&tunnel(4), 0, &message(&packet));
+    let frame = upstream(&packet);
     let mut bed = XdpFixture::new(&[tunnel(4)], &[]);
     // The rates are so low that the test's run time does not matter.
     for (medium, fixed, expected) in
@@ -134,7 +110,7 @@ fn fast_and_slow_path_charge_the_same_access_line_overhead() {
     {
         let line = AccessLine { rate: 130, medium, overhead: 40 };
         let limit = RateLimit::on_line(fixed, 4_000, Some(line)).expect("a limit");
-        let mut owner = session(4, 11, [10, 0, 0, 1]);
+        let mut owner = ipv4_session();
         owner.limits.up = Some(limit);
         let ids = (owner.tunnel, owner.session);
         bed.apply(TableUpdate::Session(owner));
@@ -153,8 +129,8 @@ fn fast_and_slow_path_charge_the_same_access_line_overhead() {
 fn aggregate_rate_limit_counts_bytes_and_throttles_its_sessions() {
     use holdfast_dataplane::rate::{AggregateMembership, Direction};
 
-    let frame = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));
-    let mut owner = session(4, 11, [10, 0, 0, 1]);
+    let frame = upstream(&udp(false, 4000, 7, 72));
+    let mut owner = ipv4_session();
     // The burst lasts 100 s, so the test's run time does not matter.
     let membership = AggregateMembership { numbers: [1, 0, 255], weight: 2 };
     owner.limits = RateLimits::new((8_000, 100_000), (0, 0)).within(membership, false);
@@ -175,10 +151,7 @@ fn aggregate_rate_limit_counts_bytes_and_throttles_its_sessions() {
 fn protected_address_takes_the_slow_path_but_adjacent_ones_do_not() {
     use holdfast_dataplane::ProtectedAddresses;
 
-    let mut owner = session(4, 11, [10, 0, 0, 1]);
-    owner.ipv6 = true;
-    owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
-    let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[dual_stack_session()]);
     for is_v6 in [false, true] {
         let packet = udp(is_v6, 4000, 7, 72);
         let to = IpHeaderView::parse(&packet).expect("a packet").destination;
@@ -197,7 +170,7 @@ fn protected_address_takes_the_slow_path_but_adjacent_ones_do_not() {
         ] {
             let case = format!("{to} with {nets:?} and {lacs:?}");
             bed.apply(TableUpdate::Protected(Arc::new(ProtectedAddresses::new(nets, lacs, Vec::new()))));
-            let (verdict, _) = bed.kernel.test_run("access", &from_lac(&tunnel(4), 0, &message(&packet)));
+            let (verdict, _) = bed.kernel.test_run("access", &upstream(&packet));
             assert_eq!(verdict, expected, "{case}");
         }
     }

@@ -4,10 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use holdfast_dataplane::xdp::AddressIndex;
 
-use super::limits::{message, reply};
 use super::*;
-use crate::samples::entries::session;
-use crate::samples::packets::udp;
 
 pub(super) fn fixture(is_index_full: bool, sessions: &[SessionEntry]) -> XdpFixture {
     let mut bed = XdpFixture::new(&[tunnel(4)], &[]);
@@ -39,7 +36,7 @@ fn overlapping() -> [SessionEntry; 2] {
 fn exchange(bed: &mut XdpFixture, sessions: &[SessionEntry; 2]) -> [[u64; 2]; 2] {
     for is_v6 in [false, true] {
         bed.kernel.test_run("core", &ethernet(&reply(is_v6, 1, 100)));
-        bed.kernel.test_run("access", &from_lac(&tunnel(4), 0, &message(&udp(is_v6, 1, 7, 50))));
+        bed.kernel.test_run("access", &upstream(&udp(is_v6, 1, 7, 50)));
     }
     let totals = sessions.each_ref().map(|session| session.shared.totals());
     totals.map(|totals| [totals.received_packets, totals.sent_packets])

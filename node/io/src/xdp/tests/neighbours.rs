@@ -3,13 +3,8 @@
 use std::time::{Duration, Instant};
 
 use super::end_to_end::raw_socket;
-use super::nic_detection::{
-    WAIT_TIMEOUT, add_session, build_and_start, is_fully_active, send_up, shell, wait_for,
-};
-use super::slow_path_parity::swap_addresses;
+use super::nic_detection::{WAIT_TIMEOUT, add_session, send_up, start_active};
 use super::*;
-use crate::samples::packets::udp;
-use crate::xdp::FastPath;
 
 #[test]
 #[ignore = "needs root: run by the test command"]
@@ -17,11 +12,8 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
     build_network();
     shell("ip route replace 192.0.2.1/32 via inet6 2001:db8:1::1 dev access");
     let (lac, isp) = (raw_socket("lac"), raw_socket("isp"));
-    let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
     let succession = XdpRestartState { linger: Duration::from_secs(600), ..XdpRestartState::default() };
-    let fast =
-        FastPath::start(config(&interfaces, &listen), Arc::new(u64::MAX.into()), Arc::default(), succession);
-    let fast = fast.expect("the XDP program loads");
+    let fast = start_with(config(&interfaces()), succession);
     add_session(&fast);
     let _hooks = fast.hooks();
     drop(fast);
@@ -45,10 +37,8 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
 #[ignore = "needs root: run by the test command"]
 fn a_running_daemon_resolves_a_flushed_next_hop_again() {
     const NEW: [u8; 6] = [2, 0, 0, 0, 0, 7];
-    let (far, fast) = build_and_start(&["lac", "isp"]);
-    add_session(&fast);
-    wait_for(&fast, "on", is_fully_active);
-    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
+    let (far, fast) = start_active();
+    let (lac, isp) = far.sockets();
     far.run(|| shell("ip link set isp address 02:00:00:00:00:07"));
     shell("ip neigh flush dev core");
     let until = Instant::now() + WAIT_TIMEOUT;

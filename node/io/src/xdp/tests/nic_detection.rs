@@ -2,8 +2,6 @@
 //! separate network namespace.
 
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -11,14 +9,11 @@ use nix::net::if_::if_nametoindex;
 use nix::sys::socket::MsgFlags;
 
 use super::end_to_end::raw_socket;
-use super::limits::message;
 use super::*;
 use crate::netlink::{Netlink, NotrackTable};
-use crate::samples::entries::session;
-use crate::samples::packets::udp;
 use crate::xdp::nic_attachment::NicAttachments;
 use crate::xdp::nic_health::ProbeResult;
-use crate::xdp::{FastPath, FastPathStatus, arp_probe};
+use crate::xdp::{FastPathStatus, arp_probe};
 
 /// A generous timeout, for busy machines.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -54,7 +49,7 @@ impl PeerNamespace {
         let (jobs, work) = channel::<NamespaceJob>();
         let (sender, receiver) = channel();
         std::thread::spawn(move || {
-            unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+            enter_namespace();
             sender.send(nix::unistd::gettid().as_raw()).expect("the receiver is open");
             work.into_iter().for_each(|job| job());
         });
@@ -68,13 +63,11 @@ impl PeerNamespace {
         self.jobs.send(Box::new(job)).expect("the thread is running");
         receiver.recv().expect("the job did not panic")
     }
-}
 
-/// Runs a shell script in this thread's network namespace.
-pub(super) fn shell(script: &str) {
-    let done = Command::new("sh").args(["-ec", script]).output().expect("sh");
-    let text = String::from_utf8_lossy(&done.stderr).into_owned();
-    assert!(done.status.success(), "{script}: {text}");
+    /// Opens packet sockets on the interfaces of the LAC and of the router.
+    pub(super) fn sockets(&self) -> (OwnedFd, OwnedFd) {
+        self.run(|| (raw_socket("lac"), raw_socket("isp")))
+    }
 }
 
 /// Creates a veth pair between this namespace and the peer namespace.
@@ -90,7 +83,7 @@ fn add_veth_pair(far: &PeerNamespace, near: &str, other: &str, address: &str) {
 /// Builds the test network for this thread. `taking` lists the veth peers that accept XDP-redirected frames,
 /// as real NICs do.
 pub(super) fn build(taking: &'static [&'static str]) -> PeerNamespace {
-    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+    enter_namespace();
     let far = PeerNamespace::new();
     add_veth_pair(&far, "access", "lac", "02:00:00:00:00:01");
     add_veth_pair(&far, "core", "isp", "02:00:00:00:00:02");
@@ -108,17 +101,21 @@ pub(super) fn build_and_start(taking: &'static [&'static str]) -> (PeerNamespace
     (far, start())
 }
 
+/// Like [`build_and_start`], and then adds a session and waits until the fast path uses both NICs.
+pub(super) fn start_active() -> (PeerNamespace, FastPath) {
+    let (far, fast) = build_and_start(&["lac", "isp"]);
+    add_session(&fast);
+    wait_for(&fast, "on", is_fully_active);
+    (far, fast)
+}
+
 pub(super) fn start() -> FastPath {
-    let listen = [tunnel(4).local.expect("an address")];
-    let forward_until = Arc::new(AtomicU64::new(u64::MAX));
-    let fast =
-        FastPath::start(config(&[], &listen), forward_until, Arc::default(), XdpRestartState::default());
-    fast.expect("the XDP program loads")
+    start_with(config(&[]), XdpRestartState::default())
 }
 
 pub(super) fn add_session(fast: &FastPath) {
     fast.update(TableUpdate::Tunnel(tunnel(4)));
-    fast.update(TableUpdate::Session(session(4, 11, [10, 0, 0, 1])));
+    fast.update(TableUpdate::Session(ipv4_session()));
 }
 
 /// Waits until the fast path's status satisfies `condition`, and returns the status text.
@@ -146,7 +143,7 @@ pub(super) fn is_off(status: &FastPathStatus) -> bool {
 /// router, if any.
 pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<u8>> {
     let packet = udp(false, 4000, 7, 50);
-    let mut frame = from_lac(&tunnel(4), 0, &message(&packet));
+    let mut frame = upstream(&packet);
     frame[..own.len()].copy_from_slice(&own);
     nix::unistd::write(lac, &frame).expect("the frame is sent");
     let mut buffer = [0; 2048];
@@ -165,7 +162,7 @@ fn nics_are_detected_and_a_recreated_nic_is_used_again() {
     wait_for(&fast, "open towards the internet", |status| status.nics == ["core"]);
     add_session(&fast);
     wait_for(&fast, "on", is_fully_active);
-    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
+    let (lac, isp) = far.sockets();
     let frame = send_up(&lac, &isp, OWN).expect("it was forwarded");
     assert_eq!(frame[..12], [2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 9]);
 
@@ -196,8 +193,8 @@ fn jumbo_mtu_nics_use_xdp_and_pass_jumbo_frames_to_the_kernel() {
     let fast = start();
     add_session(&fast);
     wait_for(&fast, "on", is_fully_active);
-    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
-    let mut jumbo = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 50)));
+    let (lac, isp) = far.sockets();
+    let mut jumbo = upstream(&udp(false, 4000, 7, 50));
     jumbo.resize(8000, 0);
     nix::unistd::write(&lac, &jumbo).expect("the frame is sent");
     assert!(send_up(&lac, &isp, OWN).is_some(), "{:?}", fast.counted());
@@ -207,9 +204,8 @@ fn jumbo_mtu_nics_use_xdp_and_pass_jumbo_frames_to_the_kernel() {
 
 /// Attaches the XDP program to `core`, without starting a fast path.
 fn attach_core() -> (u32, NicAttachments) {
-    let listen = [tunnel(4).local.expect("an address")];
     let interfaces = ["core".to_owned()];
-    let mut kernel = XdpProgram::load(config(&interfaces, &listen)).expect("the XDP program loads");
+    let mut kernel = XdpProgram::load(config(&interfaces)).expect("the XDP program loads");
     let mut ports = NicAttachments::take(&mut kernel, Vec::new()).expect("the maps exist");
     let core = if_nametoindex("core").expect("the interface exists");
     ports.attach(core).expect("veth supports XDP");
@@ -326,7 +322,7 @@ fn nic_whose_peer_drops_redirected_frames_is_not_used() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn non_root_assumes_iptables_rules_only_if_tables_may_exist() {
-    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+    enter_namespace();
     // This affects only the current thread, which keeps CAP_NET_ADMIN.
     nix::unistd::setfsgid(1701.into());
     nix::unistd::setfsuid(1701.into());
@@ -356,9 +352,7 @@ fn firewall_rules_disable_the_fast_path() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn new_firewall_rule_ends_the_lease_without_a_poll() {
-    let (_far, fast) = build_and_start(&["lac", "isp"]);
-    add_session(&fast);
-    wait_for(&fast, "on", is_fully_active);
+    let (_far, fast) = start_active();
     let _no_polls = fast.shared.monitor.wait().as_ref().expect("the program is loaded").lock();
     let is_ended = || fast.shared.bypasses_firewall.load(std::sync::atomic::Ordering::Relaxed);
     let rules = NotrackTable::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
@@ -370,12 +364,10 @@ fn new_firewall_rule_ends_the_lease_without_a_poll() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn program_that_another_process_has_detached_is_attached_again() {
-    let (far, fast) = build_and_start(&["lac", "isp"]);
-    add_session(&fast);
-    wait_for(&fast, "on", is_fully_active);
+    let (far, fast) = start_active();
     fast.hooks().into_iter().for_each(XdpAttachment::release);
     fast.wake();
-    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
+    let (lac, isp) = far.sockets();
     wait_for(&fast, "a packet on the fast path", |_| send_up(&lac, &isp, OWN).is_some());
 }
 
@@ -404,7 +396,7 @@ fn shaping_in_a_child_qdisc_or_on_the_tun_disables_the_fast_path() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn uidrange_rule_matters_only_if_daemon_user_and_root_route_differently() {
-    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+    enter_namespace();
     let differs =
         |user| Netlink::open().and_then(|mut netlink| netlink.routes_by_user(user)).expect("an answer");
     shell("ip rule add uidrange 0-2000 lookup 7; ip -6 rule add uidrange 1700-1800 lookup 8");
@@ -414,10 +406,8 @@ fn uidrange_rule_matters_only_if_daemon_user_and_root_route_differently() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn change_of_the_local_mac_address_is_detected() {
-    let (far, fast) = build_and_start(&["lac", "isp"]);
-    add_session(&fast);
-    wait_for(&fast, "on", is_fully_active);
-    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
+    let (far, fast) = start_active();
+    let (lac, isp) = far.sockets();
     shell("ip link set access address 02:00:00:00:00:0a");
     let until = Instant::now() + WAIT_TIMEOUT;
     while send_up(&lac, &isp, [2, 0, 0, 0, 0, 10]).is_none() {
@@ -435,7 +425,7 @@ fn next_hop_with_a_new_mac_address_is_resolved_again() {
     );
     add_session(&fast);
     wait_for(&fast, "on", is_fully_active);
-    let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
+    let (lac, isp) = far.sockets();
     assert!(send_up(&lac, &isp, OWN).is_some(), "{:?}", fast.counted());
     far.run(|| shell("ip link set isp address 02:00:00:00:00:07"));
     let until = Instant::now() + WAIT_TIMEOUT;

@@ -6,16 +6,12 @@ use std::time::Duration;
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::rate::{AggregateMembership, Direction, RateLimits};
 
-use super::limits::{message, reply};
 use super::*;
-use crate::samples::entries::session;
-use crate::samples::packets::udp;
 
 /// 40 bytes per second in each direction, with a burst of 160 packets of 1,000 bytes.
 fn policed(membership: AggregateMembership) -> (XdpFixture, Arc<SharedSessionState>) {
-    let (mut owner, limit) = (session(4, 11, [10, 0, 0, 1]), (320, 159_500));
+    let (mut owner, limit) = (dual_stack_session(), (320, 159_500));
     owner.limits = RateLimits::new(limit, limit).policing([limit.1; 2]).within(membership, false);
-    (owner.ipv6, owner.routes) = (true, vec!["2020:2020::/32".parse().expect("a prefix")]);
     let shared = owner.shared.clone();
     (XdpFixture::new(&[tunnel(4)], &[owner]), shared)
 }
@@ -31,7 +27,7 @@ pub(super) fn send(
         Direction::Down => ("core", ethernet(&reply(is_v6, port, bytes))),
         Direction::Up => {
             let packet = udp(is_v6, port, 7, bytes - if is_v6 { 48 } else { 28 });
-            ("access", from_lac(&tunnel(4), 0, &message(&packet)))
+            ("access", upstream(&packet))
         }
     };
     let verdicts = (0..count).map(|sent| (sent, bed.kernel.test_run(interface, &frame).0));
@@ -72,7 +68,7 @@ fn traffic_limited_by_an_aggregate_is_queued_not_policed() {
 #[ignore = "needs root: run by the test command"]
 fn shaped_session_keeps_small_packets_and_thin_flows_without_packet_threads() {
     // As on a slow line, one packet exceeds the burst.
-    let (mut owner, limit) = (session(4, 11, [10, 0, 0, 1]), (40, 700));
+    let (mut owner, limit) = (ipv4_session(), (40, 700));
     (owner.limits, owner.mtu) = (RateLimits::new(limit, limit), 1_400);
     let shared = owner.shared.clone();
     let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);

@@ -8,7 +8,6 @@ use holdfast_dataplane::rate::{AggregateMembership, RateLimits};
 
 use super::policing::send;
 use super::*;
-use crate::samples::entries::session;
 
 /// 40 bytes per second, with a burst of 160 packets of 1,000 bytes.
 const LIMIT: (u64, u32) = (320, 159_500);
@@ -22,8 +21,7 @@ fn member() -> XdpFixture {
 }
 
 fn replace_session(bed: &mut XdpFixture, limits: RateLimits) -> SessionEntry {
-    let mut entry = SessionEntry { limits, ipv6: true, ..session(4, 11, [10, 0, 0, 1]) };
-    entry.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
+    let entry = SessionEntry { limits, ..dual_stack_session() };
     bed.apply(TableUpdate::RemoveSession(entry.tunnel, entry.session));
     bed.apply(TableUpdate::Session(entry.clone()));
     entry

@@ -3,11 +3,11 @@
 
 use aya::programs::XdpMode;
 
-use super::nic_detection::{add_session, build, build_and_start, is_fully_active, is_off, shell, wait_for};
+use super::nic_detection::{add_session, build, build_and_start, is_fully_active, is_off, wait_for};
 use super::*;
 use crate::netlink::{Link, Netlink, NotrackTable};
 use crate::xdp::program::PROGRAM;
-use crate::xdp::{FastPath, link_resets, nic_attachment};
+use crate::xdp::{link_resets, nic_attachment};
 
 fn links() -> Vec<Link> {
     Netlink::open().and_then(|mut netlink| netlink.links()).expect("the kernel answers")
@@ -20,10 +20,8 @@ fn attached() -> Vec<String> {
 }
 
 fn start(expected: &ConfiguredAddresses, hooks: Vec<XdpAttachment>) -> FastPath {
-    let listen = [tunnel(4).local.expect("an address")];
-    let config = FastPathConfig { expected, simulates_resets: true, ..config(&[], &listen) };
-    let succession = XdpRestartState { hooks, ..XdpRestartState::default() };
-    FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), succession).expect("XDP starts")
+    let config = FastPathConfig { expected, simulates_resets: true, ..config(&[]) };
+    start_with(config, XdpRestartState { hooks, ..XdpRestartState::default() })
 }
 
 fn routers() -> ConfiguredAddresses {
@@ -106,7 +104,8 @@ fn nothing_is_attached_if_firewall_rules_exist_at_start() {
 fn a_refused_attach_is_retried_on_request() {
     let _far = build(&["lac", "isp"]);
     shell("ip link add upper type bridge; ip link set core master upper");
-    let mut other = XdpProgram::load(config(&[], &[])).expect("the XDP program loads");
+    let mut other =
+        XdpProgram::load(FastPathConfig { listen: &[], ..config(&[]) }).expect("the XDP program loads");
     let program = nic_attachment::xdp_program(other.program.as_mut().expect("a loaded program"), PROGRAM);
     program.attach(c"upper", XdpMode::Skb).expect("every interface supports generic XDP");
     let fast = start(&routers(), Vec::new());

@@ -6,17 +6,13 @@ use holdfast_dataplane::ip::set_checksum;
 use holdfast_dataplane::rate::RateLimits;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 
-use super::limits::reply;
 use super::*;
 use crate::clock;
-use crate::samples::entries::session;
 use crate::xdp::{RING_PACKETS, RingBufferReader};
 
 /// Builds a fixture whose session has exhausted its downstream rate limit, and opens one ring.
 fn at_limit(mtu: u16) -> (XdpFixture, RingBufferReader) {
-    let mut owner = session(4, 11, [10, 0, 0, 1]);
-    (owner.limits, owner.ipv6, owner.mtu) = (RateLimits::new((0, 0), (40, 100)), true, mtu);
-    owner.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
+    let owner = SessionEntry { limits: RateLimits::new((0, 0), (40, 100)), mtu, ..dual_stack_session() };
     let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     let first = bed.kernel.test_run("core", &ethernet(&reply(false, 1, 1_400)));
     assert_eq!(first.0, REDIRECT);

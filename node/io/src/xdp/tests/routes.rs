@@ -1,7 +1,6 @@
 //! Tests of when and where the fast path forwards: its forwarding deadline (the lease), the route cache, and
 //! a missing TUN interface.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -9,19 +8,14 @@ use std::time::Duration;
 use holdfast_dataplane::ProtectedAddresses;
 use holdfast_dataplane::ip::IpHeaderView;
 
-use super::nic_detection::shell;
-use super::slow_path_parity::swap_addresses;
 use super::*;
 use crate::clock;
-use crate::samples::entries::session;
-use crate::samples::packets::udp;
 use crate::shared_memory::SharedMapping;
-use crate::xdp::FastPath;
 
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn cached_route_respects_the_mtu_and_expires() {
-    let mut bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[ipv4_session()]);
     shell("ip route replace 192.0.2.1/32 dev access mtu lock 600");
     let mut verdict = |octets| {
         let frame = ethernet(&swap_addresses(&udp(false, 4000, 7, octets)));
@@ -40,12 +34,7 @@ fn cached_route_respects_the_mtu_and_expires() {
 
 /// One session, in a tunnel over IPv4 or IPv6.
 fn fixture_with_family(v6: bool) -> XdpFixture {
-    let mut entry = tunnel(4);
-    if v6 {
-        entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
-        entry.local = Some("[2001:db8:1::9]:1701".parse().expect("an address"));
-    }
-    XdpFixture::new(&[entry], &[session(4, 11, [10, 0, 0, 1])])
+    XdpFixture::new(&[tunnel_over(v6)], &[ipv4_session()])
 }
 
 #[test]
@@ -107,11 +96,11 @@ fn host_address_inside_a_subscriber_prefix_goes_to_the_kernel() {
 #[ignore = "needs root: run by the test command"]
 fn xdp_forwarding_lease_never_outlasts_the_nodes_forwarding_deadline() {
     build_network();
-    let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
+    let interfaces = interfaces();
     let (until_ms, linger) = (Arc::new(AtomicU64::new(u64::MAX)), Duration::from_secs(60));
     let succession = XdpRestartState { linger, awaits_deposit: true, ..XdpRestartState::default() };
     let before = clock::since_boot();
-    let fast = FastPath::start(config(&interfaces, &listen), until_ms.clone(), Arc::default(), succession);
+    let fast = FastPath::start(config(&interfaces), until_ms.clone(), Arc::default(), succession);
     let fast = fast.expect("XDP starts");
     let word = SharedMapping::of(fast.maps().expect("XDP is loaded").lease, 1).expect("a map");
     let lease = || Duration::from_nanos(word[0].0[0].load(Relaxed));
@@ -132,11 +121,9 @@ fn forwarding_continues_without_the_tun_unless_a_rule_uses_iif() {
         build_network();
         shell(&format!("ip link add gone type veth; ip rule add {rule} table 7"));
         let (lac, isp) = (end_to_end::raw_socket("lac"), end_to_end::raw_socket("isp"));
-        let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
-        let config = FastPathConfig { tun: "gone", ..config(&interfaces, &listen) };
-        let fast =
-            FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), XdpRestartState::default());
-        let fast = fast.expect("XDP starts");
+        let interfaces = interfaces();
+        let config = FastPathConfig { tun: "gone", ..config(&interfaces) };
+        let fast = start_with(config, XdpRestartState::default());
         nic_detection::add_session(&fast);
         assert!(nic_detection::send_up(&lac, &isp, OWN).is_some());
         shell("ip link del gone");
@@ -149,7 +136,7 @@ fn forwarding_continues_without_the_tun_unless_a_rule_uses_iif() {
 fn old_program_forwards_until_the_next_process_replaces_it() {
     build_network();
     let (lac, isp) = (end_to_end::raw_socket("lac"), end_to_end::raw_socket("isp"));
-    let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
+    let interfaces = interfaces();
     let start = |hooks: Vec<XdpAttachment>| {
         let succession = XdpRestartState {
             linger: Duration::from_secs(600),
@@ -157,13 +144,9 @@ fn old_program_forwards_until_the_next_process_replaces_it() {
             hooks,
             awaits_deposit: false,
         };
-        let fast = FastPath::start(
-            config(&interfaces, &listen),
-            Arc::new(u64::MAX.into()),
-            Arc::default(),
-            succession,
-        );
-        fast.inspect(nic_detection::add_session).expect("XDP starts")
+        let fast = start_with(config(&interfaces), succession);
+        nic_detection::add_session(&fast);
+        fast
     };
     let hooks = start(Vec::new()).hooks();
     let next = start(hooks);
@@ -179,7 +162,7 @@ fn a_short_packet_leaves_in_a_padded_frame() {
     let mut bed = fixture_with_family(false);
     // An IPsec NAT keepalive has 29 bytes.
     let packet = udp(false, 4500, 4500, 1);
-    let frame = from_lac(&tunnel(4), 0, &limits::message(&packet));
+    let frame = upstream(&packet);
     let (verdict, out) = bed.kernel.test_run("access", &frame);
     assert_eq!((packet.len(), verdict, out.len()), (29, REDIRECT, MIN_FRAME_LEN));
     assert_eq!(out[ETHERNET + 20..], [&packet[20..], &[0; 17]].concat());
@@ -190,8 +173,8 @@ fn a_short_packet_leaves_in_a_padded_frame() {
 fn frame_of_a_vlan_that_the_host_lacks_goes_to_the_kernel() {
     let mut bed = fixture_with_family(false);
     let packet = udp(false, 4000, 7, 100);
-    let upstream = from_lac(&tunnel(4), 0, &super::limits::message(&packet));
-    for (interface, frame) in [("access", upstream), ("core", ethernet(&swap_addresses(&packet)))] {
+    let up = upstream(&packet);
+    for (interface, frame) in [("access", up), ("core", ethernet(&swap_addresses(&packet)))] {
         let verdicts = [7, 0xa007, 0xa000, 666].map(|control: u16| {
             let tagged = [&frame[..12], &[0x81, 0], &control.to_be_bytes(), &frame[12..]].concat();
             bed.kernel.test_run(interface, &tagged).0
@@ -203,7 +186,7 @@ fn frame_of_a_vlan_that_the_host_lacks_goes_to_the_kernel() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn packet_to_a_subscriber_with_a_drop_route_goes_to_the_kernel() {
-    let mut subscriber = session(4, 11, [10, 0, 0, 1]);
+    let mut subscriber = ipv4_session();
     let packets = [false, true].map(|v6| swap_addresses(&udp(v6, 4000, 7, 100)));
     let address6 = std::net::Ipv6Addr::from_octets(*packets[1][24..].first_chunk().expect("an address"));
     (subscriber.ipv6, subscriber.routes) = (true, vec![ipnet::IpNet::V6(address6.into()).into()]);

@@ -9,12 +9,10 @@ use holdfast_dataplane::ip::{self, IpHeaderView};
 use holdfast_dataplane::uplink::{self, UplinkAction};
 use holdfast_dataplane::{checksum, ecn};
 use proptest::prelude::*;
-use proptest::test_runner::{Config, TestError, TestRunner};
+use proptest::test_runner::{Config, TestRunner};
 
-use super::limits::message;
 use super::*;
-use crate::samples::entries::session;
-use crate::samples::packets::{ACK, TcpSegmentSpec, udp};
+use crate::samples::packets::{ACK, TcpSegmentSpec};
 use crate::samples::random::{self, any_packet_spec};
 
 const SYN: u8 = 2;
@@ -104,15 +102,6 @@ fn syn_segment() -> impl Strategy<Value = Vec<u8>> {
         let segment = TcpSegmentSpec { v6, flags, options, payload: 0, ..TcpSegmentSpec::default() };
         segment.packet()
     })
-}
-
-/// Returns the packet with its source and destination addresses swapped.
-pub(super) fn swap_addresses(packet: &[u8]) -> Vec<u8> {
-    let mut packet = packet.to_vec();
-    let (at, length) = if packet[0] >> 4 == 4 { (12, 4) } else { (8, 16) };
-    let (from, to) = packet[at..at + 2 * length].split_at_mut(length);
-    from.swap_with_slice(to);
-    packet
 }
 
 /// Decrements the TTL or hop limit, as the kernel does when it forwards a packet.
@@ -261,11 +250,7 @@ fn compare(entry: &TunnelEntry, mut owner: SessionEntry) {
         }
         Ok(())
     });
-    match outcome {
-        Ok(()) => {}
-        Err(TestError::Fail(reason, case)) => panic!("{reason}\n{case:#?}"),
-        Err(other) => panic!("{other}"),
-    }
+    outcome.unwrap_or_else(|error| panic!("{error}"));
     let [up, down] = taken;
     assert!(up[1] > up[0] / 2 && down[1] > down[0], "{taken:?} {:?}", bed.kernel.outcome_counts());
 }
@@ -273,7 +258,7 @@ fn compare(entry: &TunnelEntry, mut owner: SessionEntry) {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn both_paths_produce_the_same_bytes() {
-    compare(&tunnel(4), session(4, 11, [10, 0, 0, 1]));
+    compare(&tunnel(4), ipv4_session());
 }
 
 #[test]
@@ -287,7 +272,7 @@ fn both_paths_agree_for_a_routed_subscriber_network() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn ds_lite_of_a_single_address_takes_the_fast_path() {
-    let (entry, mut owner) = (tunnel(4), session(4, 11, [10, 0, 0, 1]));
+    let (entry, mut owner) = (tunnel(4), ipv4_session());
     (owner.ipv6, owner.routes) = (true, vec!["2001:db8:77::a/128".parse().expect("a prefix")]);
     let mut bed = XdpFixture::new(std::slice::from_ref(&entry), &[owner]);
     let plain = DatagramVariant::default();
@@ -305,10 +290,7 @@ fn ds_lite_of_a_single_address_takes_the_fast_path() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn both_paths_agree_for_a_tunnel_over_ipv6() {
-    let mut entry = tunnel(4);
-    entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
-    entry.local = Some("[2001:db8:1::9]:1701".parse().expect("an address"));
-    compare(&entry, session(4, 11, [10, 0, 0, 1]));
+    compare(&tunnel_over(true), ipv4_session());
 }
 
 /// Returns the packet with a partial checksum, as it arrives on a virtual interface whose peer offloads
@@ -325,10 +307,7 @@ fn with_partial_checksum(packet: &[u8]) -> Vec<u8> {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn offloaded_partial_checksum_is_completed() {
-    let mut owner = session(4, 11, [10, 0, 0, 1]);
-    owner.ipv6 = true;
-    owner.routes.push("2020:2020::/32".parse().expect("a prefix"));
-    let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[dual_stack_session()]);
     let mut inside = |packet: &[u8]| {
         let mut frame = ethernet(packet);
         frame.resize(frame.len().max(MIN_FRAME_LEN), 0xaa);
@@ -353,8 +332,8 @@ fn offloaded_partial_checksum_is_completed() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn any_bit_error_in_the_outer_ip_header_takes_the_slow_path() {
-    let mut bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
-    let whole = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[ipv4_session()]);
+    let whole = upstream(&udp(false, 4000, 7, 72));
     assert_eq!(bed.kernel.test_run("access", &whole).0, REDIRECT);
     for bit in 0..20 * 8 {
         let mut frame = whole.clone();

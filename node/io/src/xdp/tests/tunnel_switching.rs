@@ -5,7 +5,7 @@ use holdfast_dataplane::header;
 
 use super::*;
 use crate::mirror::{Content, PacketCopy};
-use crate::samples::entries::{session, session_id, tunnel_id};
+use crate::samples::entries::{session_id, tunnel_id};
 
 #[test]
 #[ignore = "needs root: run by the test command"]
@@ -14,13 +14,10 @@ fn switched_frames_are_relayed_unchanged() {
     let mut next = tunnel(5);
     next.peer = "203.0.113.7:1701".parse().expect("an address");
     next.local = Some("203.0.113.1:1701".parse().expect("an address"));
-    let mut sessions = [session(4, 11, [10, 0, 0, 1]), session(5, 12, [10, 0, 0, 2])];
+    let mut sessions = [ipv4_session(), session(5, 12, [10, 0, 0, 2])];
     sessions[0].is_mirrored = true;
     let mut bed = XdpFixture::new(&[lac.clone(), next.clone()], &sessions);
-    let done = Command::new("ip")
-        .args("neigh replace 203.0.113.7 lladdr 02:00:00:00:00:07 dev core nud permanent".split(' '))
-        .status();
-    assert!(done.expect("ip").success());
+    shell("ip neigh replace 203.0.113.7 lladdr 02:00:00:00:00:07 dev core nud permanent");
     let ids = [(4, 11), (5, 12)].map(|(tunnel, session)| (tunnel_id(tunnel), session_id(session)));
     bed.apply(TableUpdate::OtherLeg(ids[0], Some(ids[1])));
     bed.apply(TableUpdate::OtherLeg(ids[1], Some(ids[0])));

@@ -5,22 +5,12 @@ use holdfast_dataplane::{Encapsulation, checksum, header};
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use holdfast_protocol::v3::{Format, Transport};
 
-use super::slow_path_parity::{decrement_ttl, swap_addresses};
+use super::slow_path_parity::decrement_ttl;
 use super::*;
-use crate::samples::entries::{PEER_ID, format, pseudowire, session};
-use crate::samples::packets::udp;
+use crate::samples::entries::{PEER_ID, format, pseudowire};
 
 const OWN_ID: u32 = 0x0004_000b;
 const UDP_HEADER: usize = 8;
-
-pub(super) fn tunnel_over(is_ipv6: bool) -> TunnelEntry {
-    let mut entry = tunnel(4);
-    if is_ipv6 {
-        entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
-        entry.local = "[2001:db8:1::9]:1701".parse().ok();
-    }
-    entry
-}
 
 /// As [`from_lac`], over the tunnel's transport.
 pub(super) fn from_peer(entry: &TunnelEntry, message: &[u8]) -> Vec<u8> {
@@ -65,7 +55,7 @@ fn check_up(bed: &mut XdpFixture, entry: &TunnelEntry, receive: Format) {
         if transport == Transport::Ip { (1701, Transport::Udp) } else { (0, Transport::Ip) };
     other.local.iter_mut().chain([&mut other.peer]).for_each(|end| end.set_port(port));
     let misrouted = from_peer(&other, &receive.message(other_transport, OWN_ID, None, &in_ppp(&packet)));
-    let as_v2 = from_lac(&tunnel_over(entry.peer.is_ipv6()), 0, &limits::message(&packet));
+    let as_v2 = from_lac(&tunnel_over(entry.peer.is_ipv6()), 0, &message(&packet));
     assert_eq!([misrouted, as_v2].map(|frame| bed.kernel.test_run("access", &frame).0), [PASS; 2]);
 }
 
@@ -103,7 +93,7 @@ fn all_formats_are_forwarded() {
     let cases = [false, true].map(|is_ipv6| [(is_ipv6, Transport::Udp), (is_ipv6, Transport::Ip)]);
     for (is_ipv6, transport) in cases.concat() {
         for (up, down) in kinds.into_iter().zip(kinds.into_iter().rev()).chain([(kinds[0], kinds[0])]) {
-            let (mut entry, mut owner) = (tunnel_over(is_ipv6), session(4, 11, [10, 0, 0, 1]));
+            let (mut entry, mut owner) = (tunnel_over(is_ipv6), ipv4_session());
             let (receive, send) = (format(up.0, 0xa5, up.1), format(down.0, 0xfe, down.1));
             pseudowire(&mut entry, &mut owner, transport, receive, send);
             bed.apply(TableUpdate::Tunnel(entry.clone()));
@@ -118,7 +108,7 @@ fn all_formats_are_forwarded() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn subscribers_own_l2tpv3_packets_are_forwarded_like_other_traffic() {
-    let mut bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
+    let mut bed = XdpFixture::new(&[tunnel(4)], &[ipv4_session()]);
     let mut packet = swap_addresses(&udp(false, 4000, 7, 50));
     packet[9] = IP_PROTOCOL;
     ip::set_checksum(&mut packet[..20]);
@@ -128,7 +118,7 @@ fn subscribers_own_l2tpv3_packets_are_forwarded_like_other_traffic() {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn v_40_pseudowire_that_is_down_is_removed_from_the_fast_path() {
-    let (mut entry, mut owner) = (tunnel(4), session(4, 11, [10, 0, 0, 1]));
+    let (mut entry, mut owner) = (tunnel(4), ipv4_session());
     pseudowire(&mut entry, &mut owner, Transport::Udp, Format::default(), Format::default());
     let mut bed = XdpFixture::new(&[entry], &[owner.clone()]);
     for (is_active, verdict) in [(false, PASS), (true, REDIRECT)] {

@@ -8,7 +8,6 @@ use holdfast_dataplane::rate::RateLimits;
 use holdfast_dataplane::vrf::{VrfEntry, VrfId, VrfLinks, VrfVlan};
 
 use super::*;
-use crate::samples::entries::session;
 use crate::xdp::nic_attachment::index_of;
 
 const VLAN_MAC: [u8; 6] = [2, 0, 0, 0, 0, 7];
@@ -59,14 +58,8 @@ fn vrf(id: u16, relay: Option<u64>) -> TableUpdate {
 
 fn packets(from: [&str; 2], to: [&str; 2]) -> [Vec<u8>; 2] {
     [0, 1].map(|family| {
-        let header = match [from, to].map(|end| end[family].parse().expect("an address")) {
-            [IpAddr::V4(from), IpAddr::V4(to)] => PacketBuilder::ipv4(from.octets(), to.octets(), 64),
-            [IpAddr::V6(from), IpAddr::V6(to)] => PacketBuilder::ipv6(from.octets(), to.octets(), 64),
-            _ => panic!("mixed families"),
-        };
-        let mut packet = Vec::new();
-        header.udp(1701, 1701).write(&mut packet, &[0; 200]).expect("write to a Vec");
-        packet
+        let [from, to] = [from, to].map(|end| end[family].parse::<IpAddr>().expect("an address"));
+        ip_packet(from, to, 64).udp(1701, 1701, &[0; 200])
     })
 }
 
