@@ -73,6 +73,13 @@ impl KeeperFixture {
     }
 }
 
+/// Adds to the keeper's descriptors, and then disconnects like a daemon that exits.
+fn add_and_disconnect(mut connection: KeeperConnection, add: impl FnOnce(&mut DescriptorSet)) {
+    let mut given = connection.request(SHOW, &DescriptorSet::default()).unwrap().1;
+    add(&mut given);
+    assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
+}
+
 fn ledger() -> File {
     let (shape, file) = (CounterMemoryLayout { shards: 1, pairs: 0 }, shared_memory::file(LEDGER).unwrap());
     file.set_len(4096).unwrap();
@@ -112,13 +119,11 @@ fn held_bpf_hooks_outlive_the_lease_until_the_keeper_must_stop() {
         |bed| bed.stop = None,
     ];
     for (number, end) in ends.into_iter().enumerate() {
-        let (mut bed, mut connection) = KeeperFixture::new();
-        let ((link, hook), mut given) =
-            (pipe().unwrap(), connection.request(SHOW, &DescriptorSet::default()).unwrap().1);
-        given.add(format!("{HOOK} 2 true"), File::from(OwnedFd::from(hook)));
-        given.add_text(HOLD, &[]).unwrap();
-        assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
-        drop((connection, given));
+        let ((mut bed, connection), (link, hook)) = (KeeperFixture::new(), pipe().unwrap());
+        add_and_disconnect(connection, |given| {
+            given.add(format!("{HOOK} 2 true"), File::from(OwnedFd::from(hook)));
+            given.add_text(HOLD, &[]).unwrap();
+        });
         bed.expire_lease();
         assert!(bed.releases_within(EVENT_TIMEOUT_MS), "everything else is released");
         bed.release_pipe = link;
@@ -130,12 +135,11 @@ fn held_bpf_hooks_outlive_the_lease_until_the_keeper_must_stop() {
 
 #[test]
 fn maps_of_a_program_that_stays_attached_are_kept_for_the_next_process() {
-    let (bed, mut connection) = KeeperFixture::new();
-    let mut given = connection.request(SHOW, &DescriptorSet::default()).unwrap().1;
-    given.add_text(LOOKUP, &[]).unwrap();
-    given.add_text(HOLD, &[]).unwrap();
-    assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
-    drop((connection, given));
+    let (bed, connection) = KeeperFixture::new();
+    add_and_disconnect(connection, |given| {
+        given.add_text(LOOKUP, &[]).unwrap();
+        given.add_text(HOLD, &[]).unwrap();
+    });
     bed.expire_lease();
     assert!(bed.releases_within(EVENT_TIMEOUT_MS));
     let (_, shown) = bed.request(SHOW, &DescriptorSet::default());
@@ -146,11 +150,8 @@ fn maps_of_a_program_that_stays_attached_are_kept_for_the_next_process() {
 /// lease (forwarding deadline) expires.
 #[test]
 fn endless_lease_stops_an_older_keeper_from_closing_descriptors() {
-    let (bed, mut connection) = KeeperFixture::new();
-    let mut given = connection.request(SHOW, &DescriptorSet::default()).unwrap().1;
-    given.add_endless_lease().unwrap();
-    assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
-    drop((connection, given));
+    let (bed, connection) = KeeperFixture::new();
+    add_and_disconnect(connection, |given| given.add_endless_lease().unwrap());
     bed.expire_lease();
     assert!(!bed.releases_within(QUIET_PERIOD_MS));
 }

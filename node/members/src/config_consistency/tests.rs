@@ -101,15 +101,18 @@ fn table_version_ranges_must_overlap() {
     assert!(text.starts_with("node 3") && text.contains("to Holdfast 0.4.0 first"), "{text}");
 }
 
+/// A configuration with one pool and one LAC, whose section ends with `more`.
+fn config_with(pool: &str, secret: &str, more: &str) -> holdfast_config::Config {
+    let text = format!(
+        "[node]\nlisten = [\"127.0.0.1:1701\"]\n[[pool]]\nname = \"p\"\nprefixes = [\"{pool}\"]\n\
+         [[lac]]\nname = \"a\"\nhost_name = \"*\"\nsecret = \"{secret}\"\n{more}"
+    );
+    holdfast_config::Config::parse("f".as_ref(), &text, Vec::new()).expect("sound")
+}
+
 #[test]
 fn lac_digest_ignores_path_mtu_and_matches_earlier_releases() {
-    let text = "[node]\nlisten = [\"127.0.0.1:1701\"]\n[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n\
-                [[lac]]\nname = \"a\"\nhost_name = \"*\"\nsecret = \"s\"\n";
-    let parse = |more: &str| {
-        let text = format!("{text}{more}");
-        holdfast_config::Config::parse("f".as_ref(), &text, Vec::new()).expect("sound")
-    };
-    let (plain, narrow) = (parse(""), parse("path_mtu = 1400\n"));
+    let [plain, narrow] = ["", "path_mtu = 1400\n"].map(|more| config_with("100.64.0.0/24", "s", more));
     assert_eq!(narrow.lacs[0].path_mtu, Some(1400));
     assert_eq!(ConfigDigests::of(&plain), ConfigDigests::of(&narrow));
     let old_format = "LacConfig { name: \"a\", host_name: Pattern(\"*\"), addresses: [], allowed: true, \
@@ -137,13 +140,7 @@ fn a_policy_without_line_rates_has_the_digest_of_earlier_releases() {
 
 #[test]
 fn secrets_and_pools_change_the_digests() {
-    let parse = |pool: &str, secret: &str| {
-        let text = format!(
-            "[node]\nlisten = [\"127.0.0.1:1701\"]\n[[pool]]\nname = \"p\"\nprefixes = [\"{pool}\"]\n\
-             [[lac]]\nname = \"a\"\nhost_name = \"*\"\nsecret = \"{secret}\"\n"
-        );
-        ConfigDigests::of(&holdfast_config::Config::parse("f".as_ref(), &text, Vec::new()).expect("sound"))
-    };
+    let parse = |pool: &str, secret: &str| ConfigDigests::of(&config_with(pool, secret, ""));
     let one = parse("100.64.0.0/24", "hunter2");
     assert_eq!(one, parse("100.64.0.0/24", "hunter2"));
     let secret = parse("100.64.0.0/24", "hunter3");

@@ -158,10 +158,14 @@ impl TestCluster {
         }
     }
 
+    /// Issues a valid certificate for a node.
+    pub(super) fn issue(&self, node: u64) -> IssuedCertificate {
+        self.authority.issue(NodeId::new(node), valid()).expect("a certificate")
+    }
+
     /// Writes new credentials for a node, and returns its `[cluster]` section.
     pub(super) fn cluster(&self, node: u64) -> ClusterConfig {
-        let issued = self.authority.issue(NodeId::new(node), valid()).expect("a certificate");
-        self.cluster_with(node, &self.authority.issued(), &issued)
+        self.cluster_with(node, &self.authority.issued(), &self.issue(node))
     }
 
     pub(crate) fn cluster_with(

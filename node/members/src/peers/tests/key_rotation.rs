@@ -5,15 +5,14 @@ use ring::aead::{Aad, Nonce};
 use rustls::pki_types::ServerName;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::fixture::{TestCluster, identity, runtime, valid};
+use super::fixture::{TestCluster, identity, runtime};
 use crate::peers::datagram::{DatagramKeys, Encryptor};
 use crate::peers::tls::ExpectedPeer;
 
 #[test]
 fn keys_rotate() {
     let world = TestCluster::new(2);
-    let issued = world.authority.issue(NodeId::new(1), valid()).expect("a certificate");
-    let credentials = world.credentials_with(&issued);
+    let credentials = world.credentials_with(&world.issue(1));
     let expected = || ExpectedPeer {
         own: identity(2),
         members: NodeId::each([1]),

@@ -5,7 +5,7 @@ use holdfast_config::MemberAddress;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use tokio::net::TcpListener;
 
-use super::fixture::{RecordedPeerEvent, TestCluster, hello, identity, runtime, valid, wait_until};
+use super::fixture::{RecordedPeerEvent, RunningMember, TestCluster, hello, identity, runtime, wait_until};
 use crate::peers::limits::{
     ANCHORED_QUEUE_BYTES_MAX, DATAGRAM_OCTETS_MAX, FRAME_OCTETS_MAX, LONG_OCTETS_MIN, QUEUE_OCTETS_MAX,
     RAFT_OCTETS_MAX,
@@ -28,6 +28,14 @@ fn relay() -> Frame {
     })
 }
 
+/// The frames that a member has received, each with its sender.
+fn received_frames(member: &RunningMember) -> impl Iterator<Item = (u64, Frame)> {
+    member.events.events().into_iter().filter_map(|event| match event {
+        RecordedPeerEvent::Frame(from, frame) => Some((from, frame)),
+        _ => None,
+    })
+}
+
 #[test]
 fn frames_arrive_in_order_and_datagrams_arrive_in_both_directions() {
     let world = TestCluster::new(2);
@@ -47,11 +55,7 @@ fn frames_arrive_in_order_and_datagrams_arrive_in_both_directions() {
             nodes[remote].events.has(&datagram)
                 && nodes[remote].count(Counter::PeersFramesReceived) == expected.len() as u64
         });
-        let frames = nodes[remote].events.events().into_iter().filter_map(|event| match event {
-            RecordedPeerEvent::Frame(from, frame) => Some((from, frame)),
-            _ => None,
-        });
-        assert!(frames.eq(expected.into_iter().map(|frame| (me, frame))));
+        assert!(received_frames(&nodes[remote]).eq(expected.into_iter().map(|frame| (me, frame))));
         wait_until("the queue is empty", || nodes[here].handle.status()[0].queued_octets == 0);
     }
 }
@@ -85,16 +89,7 @@ fn a_long_message_does_not_keep_short_ones_waiting() {
     let taken = [sent, another, sent_short].map(|frame| nodes[0].handle.send(NodeId::new(2), frame));
     assert_eq!(taken, [true, false, true], "one long message at a time");
     wait_until("both", || nodes[1].count(Counter::PeersFramesReceived) == 2);
-    let [first, second] = <[RecordedPeerEvent; 2]>::try_from(
-        nodes[1]
-            .events
-            .events()
-            .into_iter()
-            .filter(|event| matches!(event, RecordedPeerEvent::Frame(..)))
-            .collect::<Vec<_>>(),
-    )
-    .expect("two");
-    assert!(first == RecordedPeerEvent::Frame(1, short) && second == RecordedPeerEvent::Frame(1, long));
+    assert!(received_frames(&nodes[1]).eq([(1, short), (1, long)]));
 }
 
 #[test]
@@ -133,7 +128,7 @@ fn member_is_reported_down_and_reconnects_after_a_restart() {
 #[test]
 fn stalled_peer_has_a_bounded_queue_and_is_disconnected() {
     let world = TestCluster::new(3);
-    let issued = world.authority.issue(NodeId::new(3), valid()).expect("a certificate");
+    let issued = world.issue(3);
     let runtime = runtime();
     let listener = runtime.block_on(TcpListener::bind(world.address(3))).expect("bound");
     let (first, second) = (world.start(1, 1), world.start(2, 1));
@@ -191,7 +186,7 @@ fn members_can_be_added_removed_and_readdressed_at_run_time() {
         let status = nodes.iter().flat_map(|node| node.handle.status());
         third.connected() == [1, 2] && status.into_iter().all(|peer| peer.heard && peer.connected.is_some())
     });
-    let boot = |node: &super::fixture::RunningMember| node.handle.status()[0].connected;
+    let boot = |node: &RunningMember| node.handle.status()[0].connected;
     let before = boot(&nodes[0]);
     // The new address of member 2 affects neither its established connection nor its datagrams.
     let mut moved = world.members.clone();

@@ -9,7 +9,8 @@ use holdfast_telemetry::metrics::Counter;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::fixture::{
-    CLUSTER, RecordedPeerEvent, RunningMember, TestCluster, expired, hello, runtime, valid, wait_until,
+    CLUSTER, RecordedPeerEvent, RunningMember, TestCluster, expired, hello, identity, runtime, valid,
+    wait_until,
 };
 use crate::peers::certificate_authority::{CertificateAuthority, IssuedCertificate};
 use crate::peers::datagram::{DatagramKeys, Encryptor};
@@ -61,8 +62,7 @@ fn assert_rejected(
         };
         // The other end may have closed already.
         drop(write_hello(&mut tls, &hello(node, 1)).await);
-        let mut octet = [0];
-        matches!(tls.read(&mut octet).await, Ok(1..))
+        matches!(tls.read(&mut [0]).await, Ok(1..))
     });
     assert!(!answered, "a non-member got a reply");
     wait_until("counted", || first.count(counter) == before + 1);
@@ -73,23 +73,16 @@ fn untrusted_expired_and_mismatched_certificates_are_rejected() {
     let world = TestCluster::new(3);
     let nodes = start_first_two(&world);
     let first = &nodes[0];
-    let issue =
-        |authority: &CertificateAuthority, node| authority.issue(node, valid()).expect("a certificate");
     // The right identity, signed by another CA.
     let impostor = CertificateAuthority::new(CLUSTER, valid()).expect("a CA");
-    assert_rejected(&world, first, 3, &issue(&impostor, NodeId::new(3)), Counter::PeersRefusedCertificate);
+    let forged = impostor.issue(NodeId::new(3), valid()).expect("a certificate");
+    assert_rejected(&world, first, 3, &forged, Counter::PeersRefusedCertificate);
     let old = world.authority.issue(NodeId::new(3), expired()).expect("a certificate");
     assert_rejected(&world, first, 3, &old, Counter::PeersRefusedCertificate);
     // An unknown node, the acceptor's own ID, and a Hello that does not match the certificate.
-    assert_rejected(&world, first, 9, &issue(&world.authority, NodeId::new(9)), Counter::PeersRefusedNode);
-    assert_rejected(&world, first, 1, &issue(&world.authority, NodeId::new(1)), Counter::PeersRefusedNode);
-    assert_rejected(
-        &world,
-        first,
-        2,
-        &issue(&world.authority, NodeId::new(3)),
-        Counter::PeersRefusedProtocol,
-    );
+    assert_rejected(&world, first, 9, &world.issue(9), Counter::PeersRefusedNode);
+    assert_rejected(&world, first, 1, &world.issue(1), Counter::PeersRefusedNode);
+    assert_rejected(&world, first, 2, &world.issue(3), Counter::PeersRefusedProtocol);
     assert_still_connected(&nodes, 1);
     assert_eq!(first.count(Counter::PeersAccepted), 1);
 }
@@ -116,7 +109,7 @@ fn malformed_input_before_and_inside_tls_is_rejected() {
     // The connection closes, with or without a TLS alert.
     drop(tcp.read_to_end(&mut Vec::new()));
     wait_until("counted", || refusals() == 1);
-    let issued = world.authority.issue(NodeId::new(3), valid()).expect("a certificate");
+    let issued = world.issue(3);
     let too_long = u32::try_from(RAFT_FRAME_OCTETS_MAX + 1).expect("fits").to_be_bytes();
     let order_too_long = [&70_001_u32.to_be_bytes()[..], &[0x22]].concat();
     let twice = encode_hello(&hello(3, 1)).expect("short");
@@ -130,12 +123,10 @@ fn malformed_input_before_and_inside_tls_is_rejected() {
         runtime().block_on(async {
             let mut tls = world.dial(3, &issued).await.expect("a handshake");
             write_hello(&mut tls, &hello(3, 1)).await.expect("written");
-            let certified = CertificateIdentity { cluster_id: CLUSTER.to_owned(), node: NodeId::new(1) };
-            read_hello(&mut tls, &certified).await.expect("greeted");
+            read_hello(&mut tls, &identity(1)).await.expect("greeted");
             tls.write_all(octets).await.expect("written");
             tls.flush().await.expect("written");
-            let mut octet = [0];
-            assert!(!matches!(tls.read(&mut octet).await, Ok(1..)), "{what}");
+            assert!(!matches!(tls.read(&mut [0]).await, Ok(1..)), "{what}");
         });
         wait_until(what, || refusals() == number as u64 + 2);
     }
@@ -144,8 +135,7 @@ fn malformed_input_before_and_inside_tls_is_rejected() {
         let mut tls = world.dial(3, &issued).await.expect("a handshake");
         tls.write_all(&[0; 4]).await.expect("written");
         tls.flush().await.expect("written");
-        let mut octet = [0];
-        assert!(!matches!(tls.read(&mut octet).await, Ok(1..)));
+        assert!(!matches!(tls.read(&mut [0]).await, Ok(1..)));
     });
     wait_until("counted", || refusals() == 6);
     assert_still_connected(&nodes, 2);
@@ -169,7 +159,7 @@ fn forged_replayed_and_late_datagrams_are_dropped() {
     let nodes = [world.start(1, 1), world.start(2, 1)];
     let first = &nodes[0];
     wait_until("connected", || first.connected() == [2]);
-    let issued = world.authority.issue(NodeId::new(3), valid()).expect("a certificate");
+    let issued = world.issue(3);
     let socket = UdpSocket::bind(SocketAddr::new(world.address(3).ip(), 0)).expect("bound");
     let send = |octets: &[u8]| socket.send_to(octets, world.address(1)).expect("sent");
     let runtime = runtime();
@@ -177,8 +167,7 @@ fn forged_replayed_and_late_datagrams_are_dropped() {
         let mut tls = world.dial(3, &issued).await.expect("a handshake");
         let sealer = Encryptor::new(DatagramKeys::export(tls.get_ref().1).expect("a key"));
         write_hello(&mut tls, &hello(3, 1)).await.expect("written");
-        let certified = super::fixture::identity(1);
-        read_hello(&mut tls, &certified).await.expect("greeted");
+        read_hello(&mut tls, &identity(1)).await.expect("greeted");
         (tls, sealer)
     });
     let good = sealer.encrypt(b"probe").expect("short");
@@ -210,20 +199,19 @@ fn forged_replayed_and_late_datagrams_are_dropped() {
 fn invalid_credential_files_give_specific_errors() {
     let world = TestCluster::new(2);
     let (ca, other) = (world.authority.issued(), CertificateAuthority::new(CLUSTER, valid()).expect("a CA"));
-    let issue = |node, validity| world.authority.issue(node, validity).expect("a certificate");
-    let good = issue(NodeId::new(1), valid());
+    let old = world.authority.issue(NodeId::new(1), expired()).expect("a certificate");
+    let good = world.issue(1);
     let examine = |ca: &IssuedCertificate, issued: &IssuedCertificate| {
         let findings = credentials::validate(&world.cluster_with(1, ca, issued), NodeId::new(1));
         let texts = findings.into_iter().map(|finding| format!("{}: {}", finding.key, finding.text));
         texts.collect::<Vec<_>>().join("\n")
     };
     assert_eq!(examine(&ca, &good), "");
-    let foreign =
-        IssuedCertificate { certificate: good.certificate.clone(), key: issue(NodeId::new(1), valid()).key };
+    let foreign = IssuedCertificate { certificate: good.certificate.clone(), key: world.issue(1).key };
     let empty = IssuedCertificate { certificate: "nothing".to_owned(), key: String::new().into() };
     for (ca, issued, key, text) in [
-        (&ca, &issue(NodeId::new(2), valid()), "certificate", "is for node 2, not for node 1"),
-        (&ca, &issue(NodeId::new(1), expired()), "certificate", "days ago"),
+        (&ca, &world.issue(2), "certificate", "is for node 2, not for node 1"),
+        (&ca, &old, "certificate", "days ago"),
         (&other.issued(), &good, "certificate", "not signed by this node's [cluster] ca"),
         (&ca, &foreign, "key", "does not belong to the certificate"),
         (&ca, &empty, "certificate", "contains no PEM certificate"),
@@ -265,7 +253,7 @@ fn revoked_certificate_is_rejected_by_all_members_until_replaced() {
 fn valid_certificate_from_the_wrong_address_is_rejected() {
     let world = TestCluster::new(3);
     let nodes = start_first_two(&world);
-    let stolen = world.authority.issue(NodeId::new(3), valid()).expect("a certificate");
+    let stolen = world.issue(3);
     // The compromised host of node 2 presents the certificate of node 3.
     let refused_before = nodes[0].count(Counter::PeersRefusedNode);
     runtime().block_on(async {
