@@ -13,7 +13,7 @@ use holdfast_dataplane::rate::division::RateSamples;
 use holdfast_dataplane::uplink::ShardSettings;
 use holdfast_dataplane::{ShardCounters, ShardTotals, SharedSessionState, TableUpdate};
 use holdfast_protocol::{SessionId, TunnelId};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use super::clock;
@@ -535,7 +535,7 @@ impl SharedDataplaneState {
                 let _last_words = last_words;
                 shard.run();
             })?;
-        self.threads().push(thread);
+        self.threads.lock().push(thread);
         Ok(())
     }
 
@@ -544,16 +544,12 @@ impl SharedDataplaneState {
         for link in &self.links {
             link.remote.wake.notify();
         }
-        let threads = std::mem::take(&mut *self.threads());
+        let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
             if thread.join().is_err() {
                 tracing::error!("a packet thread panicked");
             }
         }
-    }
-
-    fn threads(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
-        self.threads.lock()
     }
 }
 

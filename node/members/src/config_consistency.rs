@@ -16,7 +16,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 pub use self::digests::ConfigDigests;
 use super::config_diff::SettingDigests;
@@ -81,7 +81,7 @@ impl ConfigConsistencyChecker {
 
     /// Records a member's Hello.
     pub fn hello(&self, node: NodeId, hello: &Hello) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let (logged, settings) = match state.reports.remove(&node) {
             Some(before) if before.boot == hello.boot => (before.logged, before.settings),
             // A new process may run a release that sends no settings.
@@ -107,7 +107,7 @@ impl ConfigConsistencyChecker {
 
     /// Records a member's new digests after its reload.
     pub fn changed(&self, node: NodeId, agreement: ConfigDigests) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if let Some(reported) = state.reports.get_mut(&node) {
             reported.agreement = Some(agreement);
         }
@@ -115,7 +115,7 @@ impl ConfigConsistencyChecker {
 
     /// Records the digests of individual settings that a member has sent.
     pub(super) fn set_settings_of(&self, node: NodeId, settings: SettingDigests) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let sections = state.settings.differences(&settings);
         if let Some(reported) = state.reports.get_mut(&node) {
             (reported.settings, reported.sections) = (settings, sections);
@@ -124,7 +124,7 @@ impl ConfigConsistencyChecker {
 
     /// Sets the digests of this node's individual settings.
     pub(super) fn set_own_settings(&self, settings: SettingDigests) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         for reported in state.reports.values_mut() {
             reported.sections = settings.differences(&reported.settings);
         }
@@ -135,7 +135,7 @@ impl ConfigConsistencyChecker {
     /// (`ours`).
     pub fn clock(&self, node: NodeId, theirs: Duration, ours: Duration) {
         let ahead = theirs.as_secs().cast_signed() - ours.as_secs().cast_signed();
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let Some(reported) = state.reports.get_mut(&node) else {
             return;
         };
@@ -148,12 +148,12 @@ impl ConfigConsistencyChecker {
 
     /// Sets this node's digests after a reload.
     pub fn reconfigure(&self, ours: ConfigDigests) {
-        self.state().ours = ours;
+        self.0.lock().ours = ours;
     }
 
     /// Logs the differences that last. Call it once per second.
     pub fn poll(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         for node in Vec::from_iter(state.reports.keys().copied()) {
             let found = state.differences(node);
             let reported = state.reports.get_mut(&node).expect("it is listed");
@@ -166,7 +166,7 @@ impl ConfigConsistencyChecker {
 
     /// Returns the known differences between a member and this node.
     pub fn differences(&self, node: NodeId) -> Vec<MemberMismatch> {
-        self.state().differences(node)
+        self.0.lock().differences(node)
     }
 
     /// Returns whether a member is known to have different `[[member]]` sections.
@@ -177,7 +177,7 @@ impl ConfigConsistencyChecker {
     /// Returns the membership that each member last reported from its stored data. After a recovery, a
     /// joining node can also reach nodes with obsolete data, whose membership is treated as empty.
     pub fn pasts(&self) -> BTreeMap<NodeId, StoredMembership> {
-        let reported = &self.state().reports;
+        let reported = &self.0.lock().reports;
         let newest = reported.values().map(|reported| reported.recovery_id).max();
         let past = |reported: &MemberConfigReport| match Some(reported.recovery_id) == newest {
             true => reported.past.clone(),
@@ -189,7 +189,7 @@ impl ConfigConsistencyChecker {
     /// Returns why this node must not start: it is incompatible with the majority of the known members,
     /// counting itself. In a tie, the leader's side wins.
     pub fn refusal(&self, leader: NodeId) -> Option<String> {
-        let state = self.state();
+        let state = self.0.lock();
         let serious = |node: NodeId| state.differences(node).into_iter().find(MemberMismatch::is_grave);
         let against: Vec<(NodeId, MemberMismatch)> = state
             .reports
@@ -208,13 +208,9 @@ impl ConfigConsistencyChecker {
 
     /// Returns the reason if a member supports only older table versions than this node does.
     pub fn outdated_member(&self) -> Option<String> {
-        let state = self.state();
+        let state = self.0.lock();
         let (node, _) = state.reports.iter().find(|(_, reported)| reported.versions.1 < state.versions.0)?;
         Some(state.differences(*node).first()?.text(*node))
-    }
-
-    fn state(&self) -> MutexGuard<'_, ConsistencyState> {
-        self.0.lock()
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::Members;
 
@@ -26,14 +26,10 @@ pub(crate) struct FailoverReports(Mutex<BTreeMap<NodeId, Failover>>);
 impl Members {
     /// Returns the failovers since the last call.
     pub fn take_failovers(&self) -> Vec<Failover> {
-        std::mem::take(&mut *self.failovers()).into_values().collect()
+        std::mem::take(&mut *self.failovers.0.lock()).into_values().collect()
     }
 
     pub fn report_failover(&self, failover: Failover) {
-        self.failovers().insert(failover.from, failover);
-    }
-
-    fn failovers(&self) -> MutexGuard<'_, BTreeMap<NodeId, Failover>> {
-        self.failovers.0.lock()
+        self.failovers.0.lock().insert(failover.from, failover);
     }
 }

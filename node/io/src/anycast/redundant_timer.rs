@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::clock;
 
@@ -46,7 +46,7 @@ impl<T> RedundantTimer<T> {
             TimerRole::Backup => BACKUP_DELAY,
         };
         loop {
-            let mut guard = self.lock();
+            let mut guard = self.state.lock();
             // Check under the lock, so that no task runs after the other thread has returned.
             if stop.load(Ordering::Relaxed) {
                 return;
@@ -63,11 +63,7 @@ impl<T> RedundantTimer<T> {
     }
 
     pub(super) fn with_state(&self, action: impl FnOnce(&T)) {
-        action(&self.lock().1);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (Duration, T)> {
-        self.state.lock()
+        action(&self.state.lock().1);
     }
 }
 

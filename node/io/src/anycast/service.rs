@@ -10,7 +10,7 @@ use std::time::Duration;
 use holdfast_config::Config;
 use holdfast_protocol::Group;
 use ipnet::IpNet;
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 
 use super::announcer::{
     Announcement, AnnouncementLevel, Announcer, BirdTableAnnouncer, MetricOffsets, SubscriberRouteChanges,
@@ -59,8 +59,8 @@ struct DesiredState {
     announcement: Announcement,
     outside: SubscriberRouteChanges,
     offsets: MetricOffsets,
-    /// Nothing is announced before the first [`AnycastService::set_networks`], because the kernel lacks the
-    /// subscribers' routes.
+    /// Nothing is announced before the first [`AnycastService::set_tagged_networks`], because the kernel
+    /// lacks the subscribers' routes.
     awaits_networks: bool,
     /// When the announcement level was last confirmed, as time since boot.
     confirmed: Duration,
@@ -72,12 +72,6 @@ struct DesiredState {
     revision: u64,
     done: u64,
     over: bool,
-}
-
-impl SharedDesiredState {
-    fn lock(&self) -> MutexGuard<'_, DesiredState> {
-        self.desired.lock()
-    }
 }
 
 impl AnycastService {
@@ -104,7 +98,7 @@ impl AnycastService {
         addresses.retain(|address| !config.ipsec.addresses.contains(&address.addr()));
         let announcer = BirdTableAnnouncer::open(link.clone(), anycast.table, addresses)?;
         let shared = Arc::new(SharedDesiredState::default());
-        shared.lock().awaits_networks = true;
+        shared.desired.lock().awaits_networks = true;
         let for_thread = shared.clone();
         // A restart would miss the changes that the thread had taken, and without the thread no route is withdrawn.
         let run = move || {
@@ -117,7 +111,7 @@ impl AnycastService {
     /// Sets the announcement level. The caller must repeat this about every 100 ms, because a level that was
     /// set before the link was restored is ignored.
     pub fn set_standing(&self, level: AnnouncementLevel) {
-        let mut desired = self.shared.lock();
+        let mut desired = self.shared.desired.lock();
         desired.confirmed = clock::since_boot();
         if desired.announcement.standing != level {
             let name = match level {
@@ -134,20 +128,16 @@ impl AnycastService {
 
     /// Withdraws all routes while `is_held` is set, regardless of [`Self::set_standing`].
     pub fn hold_withdrawn(&self, is_held: bool) {
-        let mut desired = self.shared.lock();
+        let mut desired = self.shared.desired.lock();
         desired.is_held = is_held;
         desired.revision += 1;
         self.shared.changed.notify_all();
     }
 
     /// Sets the networks that `holdfast_table::forwarding::route_sync` derives from the session table.
-    pub fn set_networks(&self, networks: NetworksToAnnounce) {
-        self.set_tagged_networks(networks, MetricOffsets::new());
-    }
-
-    /// Like [`Self::set_networks`]. A network is never announced before its offset applies.
+    /// A network is never announced before its offset applies.
     pub fn set_tagged_networks(&self, networks: NetworksToAnnounce, offsets: MetricOffsets) {
-        let mut desired = self.shared.lock();
+        let mut desired = self.shared.desired.lock();
         let announcement = Announcement {
             standing: desired.announcement.standing,
             wholes: networks.wholes,
@@ -168,19 +158,19 @@ impl AnycastService {
     /// Stops the announcer and leaves the current routes in place for as long as the TUN device exists, even
     /// after `self` is dropped.
     pub fn leave_standing(&self) {
-        self.shared.lock().over = true;
+        self.shared.desired.lock().over = true;
         self.shared.changed.notify_all();
     }
 
     /// The level at which the routes of the default VRF are announced now.
     pub(crate) fn level(&self) -> AnnouncementLevel {
-        self.shared.lock().level
+        self.shared.desired.lock().level
     }
 
     /// Withdraws all routes, and blocks until the kernel table is updated. The node keeps serving.
     pub fn withdraw(&self) {
         self.set_standing(AnnouncementLevel::Withdrawn);
-        let mut desired = self.shared.lock();
+        let mut desired = self.shared.desired.lock();
         let timeout = self.shared.changed.wait_while_for(
             &mut desired,
             |desired| desired.done < desired.revision,
@@ -197,7 +187,7 @@ impl AnycastService {
 
 impl Drop for AnycastService {
     fn drop(&mut self) {
-        if !self.shared.lock().over {
+        if !self.shared.desired.lock().over {
             self.withdraw();
             self.leave_standing();
         }
@@ -212,7 +202,7 @@ fn serve(shared: &SharedDesiredState, mut announcer: impl Announcer, restored: &
     let mut seen = restored.load(Ordering::Acquire);
     let mut restored_at = Duration::ZERO;
     let mut failing = false;
-    let mut desired = shared.lock();
+    let mut desired = shared.desired.lock();
     while !desired.over {
         let now_restored = restored.load(Ordering::Acquire);
         if now_restored != seen {
@@ -229,7 +219,7 @@ fn serve(shared: &SharedDesiredState, mut announcer: impl Announcer, restored: &
         drop(desired);
         announcer.set_offsets(offsets);
         let outcome = announcer.announce(&announcement, outside);
-        desired = shared.lock();
+        desired = shared.desired.lock();
         match &outcome {
             Ok(false) => continue,
             Ok(true) => {
@@ -314,10 +304,9 @@ mod tests {
         bench.wait_for(AnnouncementLevel::Withdrawn, 0);
         bench.notes.failures.store(3, Ordering::Relaxed);
         bench.presence.set_standing(AnnouncementLevel::Ready);
-        bench.presence.set_networks(NetworksToAnnounce {
-            slices: ["100.64.1.0/24".parse().expect("a prefix")].into(),
-            ..NetworksToAnnounce::default()
-        });
+        let slices = ["100.64.1.0/24".parse().expect("a prefix")].into();
+        let networks = NetworksToAnnounce { slices, ..NetworksToAnnounce::default() };
+        bench.presence.set_tagged_networks(networks, MetricOffsets::new());
         bench.wait_for(AnnouncementLevel::Ready, 1);
         bench.presence.withdraw();
         bench.wait_for(AnnouncementLevel::Withdrawn, 1);

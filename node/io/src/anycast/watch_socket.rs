@@ -24,7 +24,7 @@ use crate::process::unix_socket::{self, SocketSearchResult, is_trusted_user, pee
 const HEARTBEATS_PER_SEARCH: u32 = 10;
 
 /// The daemon's connection to the watch process.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct WatchProcessConnection {
     name: String,
     socket: Option<Socket>,
@@ -69,14 +69,7 @@ pub(crate) fn name(device: &str) -> String {
 impl WatchProcessConnection {
     /// Creates the connection for the daemon with this TUN device. It connects with the first heartbeat.
     pub(crate) fn new(device: &str) -> Self {
-        Self {
-            name: name(device),
-            socket: None,
-            search: None,
-            search_in: 0,
-            refused: false,
-            crash_signal: None,
-        }
+        Self { name: name(device), ..Self::default() }
     }
 
     /// Sets the signal that accompanies the first heartbeat of each connection. A watch process of an earlier

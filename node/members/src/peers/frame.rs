@@ -8,6 +8,7 @@ use holdfast_io::inter_node::SenderThreadId;
 use prost::Message;
 
 use super::limits::{FRAME_OCTETS_MAX, LONG_OCTETS_MIN, PART_OCTETS, RAFT_FRAME_OCTETS_MAX, RAFT_OCTETS_MAX};
+use super::proto::peer_frame::Kind;
 use super::{Hello, StoredMembership, proto};
 
 /// A message from one member to another.
@@ -92,7 +93,6 @@ pub(super) fn max_length(first: u8) -> usize {
 
 impl Frame {
     pub(super) fn encode(self) -> Result<EncodedFrame, FrameError> {
-        use proto::peer_frame::Kind;
         let kind = match self {
             Self::Raft(octets) if octets.len() > RAFT_OCTETS_MAX => {
                 return Err(FrameError::TooLong(octets.len()));
@@ -125,7 +125,7 @@ pub(super) enum EncodedFrame {
 pub(super) fn encode_part(message: &[u8], offset: usize) -> Result<(Vec<u8>, usize), FrameError> {
     let end = message.len().min(offset + PART_OCTETS);
     let part = proto::RaftPart { octets: message[offset..end].to_vec(), last: end == message.len() };
-    let octets = encode(proto::peer_frame::Kind::RaftPart(part))?;
+    let octets = encode(Kind::RaftPart(part))?;
     Ok((octets, end))
 }
 
@@ -147,22 +147,21 @@ impl RaftMessageReassembler {
 
 /// Encodes a Hello with its length prefix.
 pub(super) fn encode_hello(hello: &Hello) -> Result<Vec<u8>, FrameError> {
-    encode(proto::peer_frame::Kind::Hello(hello.clone().into()))
+    encode(Kind::Hello(hello.clone().into()))
 }
 
 /// Encodes a confirmation that the datagrams of one of the member's packet threads arrive.
 pub(super) fn encode_confirmation(lane: SenderThreadId) -> Vec<u8> {
-    encode(proto::peer_frame::Kind::LaneConfirmed(lane.into())).expect("one number is short enough")
+    encode(Kind::LaneConfirmed(lane.into())).expect("one number is short enough")
 }
 
 /// An empty frame.
 pub(super) const KEEPALIVE_FRAME: [u8; LENGTH_OCTETS] = [0; LENGTH_OCTETS];
 
-fn encode(kind: proto::peer_frame::Kind) -> Result<Vec<u8>, FrameError> {
+fn encode(kind: Kind) -> Result<Vec<u8>, FrameError> {
     let message = proto::PeerFrame { kind: Some(kind) };
     let length = message.encoded_len();
-    let is_raft =
-        matches!(message.kind, Some(proto::peer_frame::Kind::Raft(_) | proto::peer_frame::Kind::RaftPart(_)));
+    let is_raft = matches!(message.kind, Some(Kind::Raft(_) | Kind::RaftPart(_)));
     let limit = if is_raft { RAFT_FRAME_OCTETS_MAX } else { FRAME_OCTETS_MAX };
     let prefix = u32::try_from(length).ok().filter(|_| length <= limit).ok_or(FrameError::TooLong(length))?;
     let mut octets = Vec::with_capacity(LENGTH_OCTETS + length);
@@ -173,7 +172,6 @@ fn encode(kind: proto::peer_frame::Kind) -> Result<Vec<u8>, FrameError> {
 
 /// Decodes a frame without its length prefix.
 pub(super) fn decode(octets: &[u8]) -> Result<DecodedFrame, FrameError> {
-    use proto::peer_frame::Kind;
     if octets.len() > octets.first().map_or(FRAME_OCTETS_MAX, |first| max_length(*first)) {
         return Err(FrameError::TooLong(octets.len()));
     }

@@ -585,9 +585,7 @@ impl MemberConnection {
             since: Instant::now(),
         }
     }
-}
 
-impl MemberConnection {
     /// Queues an encoded frame, ignoring the queue limit.
     fn push(&self, octets: Vec<u8>) {
         self.frames.queued.fetch_add(octets.len(), Ordering::Relaxed);
