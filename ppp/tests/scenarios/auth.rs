@@ -44,6 +44,18 @@ fn ms_chap_response(challenge: &[u8; 16]) -> Vec<u8> {
     [&[49], &value[..], b"User"].concat()
 }
 
+/// Returns a link that has received an MS-CHAPv2 Response, with that packet's identifier and the link's outputs.
+fn after_ms_chap_response() -> (LinkFixture, u8, Vec<LinkOutput>) {
+    let (mut bench, output) = authenticating(AuthMethod::MsChapV2);
+    let (id, challenge) = challenge_in(&output);
+    let output = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
+    (bench, id, output)
+}
+
+fn accept_with_message(message: &[u8], ms_chap_success: Option<Vec<u8>>) -> Verdict {
+    Verdict::Accept { ipcp: Some(ipcp_config()), ipv6cp: None, message: message.to_vec(), ms_chap_success }
+}
+
 #[test]
 fn pap_success_starts_ipcp() {
     let (mut bench, output) = authenticating(AuthMethod::Pap);
@@ -52,9 +64,7 @@ fn pap_success_starts_ipcp() {
     let [LinkOutput::Authenticate(serial, request)] = &output[..] else { panic!("{output:?}") };
     assert_eq!(request.name, b"user");
     assert!(request.verify(&Secret::new(*b"secret")).is_some());
-    let Verdict::Accept { ipcp, .. } = accept() else { unreachable!() };
-    let verdict = Verdict::Accept { ipcp, ipv6cp: None, message: b"hi".to_vec(), ms_chap_success: None };
-    let output = bench.verdict(*serial, verdict);
+    let output = bench.verdict(*serial, accept_with_message(b"hi", None));
     assert_eq!(output[0], packet(PAP, 2, 4, b"\x02hi"));
     assert_eq!(last_request(&output, IPCP).1, [3, 6, 10, 0, 0, 1]);
 }
@@ -62,8 +72,7 @@ fn pap_success_starts_ipcp() {
 #[test]
 fn s_127_retransmitted_pap_request_is_verified_only_once() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
-    let output = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
+    let serial = expect_auth_serial(&bench.input(PAP, 1, 4, b"\x04user\x06secret"));
     assert_eq!(bench.input(PAP, 1, 4, b"\x04user\x06secret"), []);
     // A retransmission may have a new identifier. The reply uses the latest one.
     assert_eq!(bench.input(PAP, 1, 5, b"\x04user\x06secret"), []);
@@ -77,8 +86,7 @@ fn s_127_retransmitted_pap_request_is_verified_only_once() {
 #[test]
 fn a_pap_nak_ends_the_link() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
-    let output = bench.input(PAP, 1, 4, b"\x04user\x05wrong");
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
+    let serial = expect_auth_serial(&bench.input(PAP, 1, 4, b"\x04user\x05wrong"));
     let output = bench.verdict(serial, reject(b"no"));
     assert_eq!(output[0], packet(PAP, 3, 4, b"\x02no"));
     let [_, LinkOutput::Packet(LCP, TERMINATE, id, _)] = output[..] else { panic!("{output:?}") };
@@ -97,8 +105,7 @@ fn chap_retransmits_the_same_challenge_until_the_timeout() {
     }
     let output = bench.next_timer();
     assert_matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]);
-    let output = bench.run_until(seconds(40));
-    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::AuthTimeout(Some(AuthMethod::ChapMd5)))));
+    assert_eq!(bench.cause_by(seconds(40)), Cause::AuthTimeout(Some(AuthMethod::ChapMd5)));
 }
 
 #[test]
@@ -123,8 +130,7 @@ fn s_128_wrong_response_id_is_dropped_and_duplicate_gets_same_reply() {
 fn link_after_chap_success() -> (LinkFixture, Vec<LinkOutput>) {
     let (mut bench, output) = authenticating(AuthMethod::ChapMd5);
     let (id, challenge) = challenge_in(&output);
-    let output = bench.input(CHAP, 2, id, &md5_response(id, b"secret", &challenge));
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
+    let serial = expect_auth_serial(&bench.input(CHAP, 2, id, &md5_response(id, b"secret", &challenge)));
     let output = bench.verdict(serial, accept());
     (bench, output)
 }
@@ -149,10 +155,8 @@ fn no_auth_reply_is_resent_on_a_link_without_authentication() {
 
 /// Brings a link from the network phase to open.
 fn open(bench: &mut LinkFixture, output: &[LinkOutput]) {
-    let (id, options) = last_request(output, IPCP);
-    bench.input(IPCP, ACK, id, &options);
-    let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let [LinkOutput::Open(serial, _)] = output[..] else { panic!("{output:?}") };
+    bench.ack_request(output, IPCP);
+    let serial = expect_open_serial(&bench.input(IPCP, REQUEST, 7, &GOOD_IPCP));
     bench.accept_commit(serial);
 }
 
@@ -172,10 +176,8 @@ fn s_128_a_response_repeated_on_an_open_link_gets_the_same_answer() {
     assert_eq!(restored.input(CHAP, 2, id, &[16; 21]), []);
     assert_eq!(restored.counts, [Counter::WrongPhase]);
     // LCP renegotiation discards the old reply.
-    let output = bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
-    let output = bench.accept_commit(expect_leave_commit(&output));
-    let (request, options) = last_request(&output, LCP);
-    assert_matches!(bench.input(LCP, ACK, request, &options)[..], [LinkOutput::Packet(CHAP, 1, ..)]);
+    let output = bench.input_that_leaves(LCP, REQUEST, 1, &PEER_OPTIONS);
+    assert_matches!(bench.ack_request(&output, LCP)[..], [LinkOutput::Packet(CHAP, 1, ..)]);
     assert_eq!(bench.input(CHAP, 2, id, &[16; 21]), []);
 }
 
@@ -187,13 +189,7 @@ fn s_128_ms_chap_v2_success_is_resent_on_an_open_link() {
     let output = bench.input(CHAP, 2, id, &response);
     let [LinkOutput::Authenticate(serial, request)] = &output[..] else { panic!("{output:?}") };
     let accepted = request.verify(&Secret::new(*b"clientPass")).unwrap();
-    let verdict = Verdict::Accept {
-        ipcp: Some(ipcp_config()),
-        ipv6cp: None,
-        message: Vec::new(),
-        ms_chap_success: accepted.ms_chap_success,
-    };
-    let output = bench.verdict(*serial, verdict);
+    let output = bench.verdict(*serial, accept_with_message(b"", accepted.ms_chap_success));
     open(&mut bench, &output);
     assert_eq!(bench.input(CHAP, 2, id, &response), output[..1]);
 }
@@ -201,8 +197,7 @@ fn s_128_ms_chap_v2_success_is_resent_on_an_open_link() {
 #[test]
 fn duplicate_pap_request_on_an_open_or_restored_link_is_acknowledged() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
-    let output = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
+    let serial = expect_auth_serial(&bench.input(PAP, 1, 4, b"\x04user\x06secret"));
     let output = bench.verdict(serial, accept());
     open(&mut bench, &output);
     let row = bench.link.row().unwrap().clone();
@@ -224,31 +219,20 @@ fn looped_back_challenge_is_dropped() {
 
 #[test]
 fn ms_chap_v2_authenticates_both_sides() {
-    let (mut bench, output) = authenticating(AuthMethod::MsChapV2);
-    let (id, challenge) = challenge_in(&output);
-    let output = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
+    let (mut bench, id, output) = after_ms_chap_response();
     let [LinkOutput::Authenticate(serial, request)] = &output[..] else { panic!("{output:?}") };
     assert!(request.verify(&Secret::new(*b"other")).is_none());
     let accepted = request.verify(&Secret::new(*b"clientPass")).unwrap();
     let proof = accepted.ms_chap_success.clone().unwrap();
     assert!(proof.starts_with(b"S=") && proof.len() == 42);
-    let verdict = Verdict::Accept {
-        ipcp: Some(ipcp_config()),
-        ipv6cp: None,
-        message: b"welcome".to_vec(),
-        ms_chap_success: accepted.ms_chap_success,
-    };
-    let output = bench.verdict(*serial, verdict);
+    let output = bench.verdict(*serial, accept_with_message(b"welcome", accepted.ms_chap_success));
     assert_eq!(output[0], packet(CHAP, 3, id, &[&proof[..], b" M=welcome"].concat()));
 }
 
 #[test]
 fn ms_chap_v2_fails_without_a_retry() {
-    let (mut bench, output) = authenticating(AuthMethod::MsChapV2);
-    let (id, challenge) = challenge_in(&output);
-    let output = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
-    let output = bench.verdict(serial, reject(b"no"));
+    let (mut bench, _, output) = after_ms_chap_response();
+    let output = bench.verdict(expect_auth_serial(&output), reject(b"no"));
     let LinkOutput::Packet(CHAP, 4, _, message) = &output[0] else { panic!("{output:?}") };
     let text = String::from_utf8(message.clone()).unwrap();
     assert!(text.starts_with("E=691 R=0 C=") && text.ends_with(" V=3 M=no") && text.len() == 53, "{text}");
@@ -257,11 +241,8 @@ fn ms_chap_v2_fails_without_a_retry() {
 
 #[test]
 fn ms_chap_v2_accept_without_authenticator_response_fails() {
-    let (mut bench, output) = authenticating(AuthMethod::MsChapV2);
-    let (id, challenge) = challenge_in(&output);
-    let output = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
-    let output = bench.verdict(serial, accept());
+    let (mut bench, _, output) = after_ms_chap_response();
+    let output = bench.verdict(expect_auth_serial(&output), accept());
     assert_matches!(output[..], [LinkOutput::Packet(CHAP, 4, ..), LinkOutput::Packet(LCP, TERMINATE, ..)]);
 }
 
@@ -277,14 +258,11 @@ fn s_129_user_name_is_passed_to_the_application_unchanged() {
 #[test]
 fn result_of_an_abandoned_authentication_is_ignored() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
-    let output = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [LinkOutput::Authenticate(old, _)] = output[..] else { panic!("{output:?}") };
+    let old = expect_auth_serial(&bench.input(PAP, 1, 4, b"\x04user\x06secret"));
     // The peer renegotiates LCP and sends a different user name.
     let output = bench.input(LCP, REQUEST, 2, &PEER_OPTIONS);
-    let (id, options) = last_request(&output, LCP);
-    bench.input(LCP, ACK, id, &options);
-    let output = bench.input(PAP, 1, 4, b"\x05other\x05wrong");
-    let [LinkOutput::Authenticate(new, _)] = output[..] else { panic!("{output:?}") };
+    bench.ack_request(&output, LCP);
+    let new = expect_auth_serial(&bench.input(PAP, 1, 4, b"\x05other\x05wrong"));
     assert_eq!(bench.verdict(old, accept()), []);
     assert_matches!(bench.verdict(new, reject(b""))[..], [LinkOutput::Packet(PAP, 3, ..), ..]);
 }
@@ -302,8 +280,6 @@ fn without_a_network_protocol_the_link_ends() {
     let output = bench.open_lcp(&output);
     let [LinkOutput::Authenticate(serial, ref request)] = output[..] else { panic!("{output:?}") };
     assert_eq!(request.credential, Credential::None);
-    let nothing = Verdict::Accept { ipcp: None, ipv6cp: None, message: Vec::new(), ms_chap_success: None };
-    let output = bench.verdict(serial, nothing);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = output[..] else { panic!("{output:?}") };
-    assert_eq!(bench.input(LCP, TERMINATE_ACK, id, &[]), [LinkOutput::Finished(Cause::NoNcp(None))]);
+    let output = bench.verdict(serial, accept_with(None, None));
+    assert_eq!(bench.ack_terminate(&output), [LinkOutput::Finished(Cause::NoNcp(None))]);
 }

@@ -10,9 +10,10 @@ use holdfast_ppp::{
     Output, Secret, Transition, Verdict,
 };
 
-use crate::fixture::{LOCAL, PEER, PEER_ID, encode, ipv6cp_config, seconds};
-
-const METHODS: [AuthMethod; 3] = [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2];
+use crate::fixture::{
+    LOCAL, METHODS, PEER, PEER_ID, accept_with, config_with_auth, encode, ipv6cp_config, reject, seconds,
+};
+use crate::simulation::{FrameLossFn, lose_randomly};
 
 /// One link, with the state that its application keeps.
 struct LinkEndpoint {
@@ -50,7 +51,7 @@ impl LinkEndpoint {
                                 ms_chap_success: accepted.ms_chap_success,
                             }
                         }
-                        _ => Verdict::Reject { message: b"no such line".to_vec(), ms_chap_error: None },
+                        _ => reject(b"no such line"),
                     };
                     self.link.verdict(now, serial, verdict);
                 }
@@ -76,7 +77,7 @@ struct LinkPair {
     now: Duration,
     caller: LinkEndpoint,
     server: LinkEndpoint,
-    lose: Box<dyn FnMut() -> bool>,
+    lose: FrameLossFn,
 }
 
 fn caller_config(password: &str, address: Option<Ipv4Addr>) -> Arc<LinkConfig> {
@@ -91,26 +92,22 @@ fn caller_config(password: &str, address: Option<Ipv4Addr>) -> Arc<LinkConfig> {
     })
 }
 
-fn accept_verdict(ipcp: IpcpConfig, ipv6cp: Ipv6cpConfig) -> Verdict {
-    Verdict::Accept { ipcp: Some(ipcp), ipv6cp: Some(ipv6cp), message: Vec::new(), ms_chap_success: None }
-}
-
 /// Returns the client's network configuration, which accepts any assigned address.
 fn client_verdict() -> Verdict {
     let none = Ipv4Addr::UNSPECIFIED;
     let ipcp = IpcpConfig { local: none, peer: none, dns: [None; 2] };
     let ipv6cp = Ipv6cpConfig { local: PEER_ID, peer: [9; 8], fixed: false };
-    accept_verdict(ipcp, ipv6cp)
+    accept_with(Some(ipcp), Some(ipv6cp))
 }
 
 fn server_verdict() -> Verdict {
     let ipcp = IpcpConfig { local: LOCAL, peer: PEER, dns: [None; 2] };
-    accept_verdict(ipcp, ipv6cp_config())
+    accept_with(Some(ipcp), Some(ipv6cp_config()))
 }
 
 impl LinkPair {
     fn new(auth: &[AuthMethod], caller: Arc<LinkConfig>) -> Self {
-        let server = Arc::new(LinkConfig { auth: auth.to_vec(), ..LinkConfig::default() });
+        let server = Arc::new(config_with_auth(auth));
         let server = Link::start(Duration::ZERO, server, None, 1);
         Self {
             now: Duration::ZERO,
@@ -119,7 +116,7 @@ impl LinkPair {
                 password: (!auth.is_empty()).then_some("open sesame"),
                 ..LinkEndpoint::new(server, server_verdict())
             },
-            lose: Box::new(|| false),
+            lose: Box::new(|_| false),
         }
     }
 
@@ -129,10 +126,10 @@ impl LinkPair {
             if up.is_empty() && down.is_empty() {
                 return;
             }
-            for frame in up.iter().filter(|_| !(self.lose)()) {
+            for frame in up.iter().filter(|frame| !(self.lose)(frame)) {
                 self.server.link.handle_input(self.now, frame);
             }
-            for frame in down.iter().filter(|_| !(self.lose)()) {
+            for frame in down.iter().filter(|frame| !(self.lose)(frame)) {
                 self.caller.link.handle_input(self.now, frame);
             }
         }
@@ -182,15 +179,9 @@ fn client_connects_with_every_auth_method_and_stays_up() {
 fn client_connects_despite_frame_loss() {
     for seed in 1..60_u64 {
         let mut world = LinkPair::new(&METHODS[1..2], caller_config("open sesame", None));
-        let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        world.lose = Box::new(move || {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            state % 5 == 0
-        });
+        world.lose = lose_randomly(seed, 5);
         world.run_for(seconds(40));
-        world.lose = Box::new(|| false);
+        world.lose = Box::new(|_| false);
         world.run_for(seconds(60));
         if world.caller.finished.is_none() && world.server.finished.is_none() {
             world.assert_up();
@@ -234,11 +225,13 @@ fn s_210_client_accepts_a_new_address_when_the_server_renegotiates() {
     // The client is restored after a crash, and the server assigns it a new address.
     let config = caller_config("", None);
     world.caller.link = Link::resume(world.now, config, &row, 5);
-    let server = Arc::new(LinkConfig { auth: Vec::new(), ..LinkConfig::default() });
+    let server = Arc::new(config_with_auth(&[]));
     let other = Ipv4Addr::new(100, 64, 9, 9);
     let grant = IpcpConfig { local: LOCAL, peer: other, dns: [None; 2] };
-    world.server =
-        LinkEndpoint::new(Link::start(world.now, server, None, 7), accept_verdict(grant, ipv6cp_config()));
+    world.server = LinkEndpoint::new(
+        Link::start(world.now, server, None, 7),
+        accept_with(Some(grant), Some(ipv6cp_config())),
+    );
     world.run_for(seconds(30));
     let row = world.caller.row.expect("open again");
     let has = |open: &holdfast_ppp::OpenNcp| matches!(open.config, NcpConfig::Ipcp(config) if config.local == other);

@@ -20,8 +20,7 @@ fn stored_link_state_contains_the_negotiated_parameters() {
 fn configure_ack_waits_for_the_peer_ack_and_the_commit() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
-    let output = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = output[..] else { panic!("{output:?}") };
+    let serial = expect_open_serial(&bench.input(IPCP, ACK, id, &options));
     // Neither a retransmission nor a commit with another serial releases the Ack.
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
     assert_eq!(bench.accept_commit(serial + 1), []);
@@ -71,13 +70,10 @@ fn duplicate_request_after_open_is_acknowledged_and_link_stays_up() {
 fn configure_request_repeated_after_data_traffic_renegotiates_ipcp() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     bench.link.set_data_seen();
-    let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let output = bench.accept_commit(expect_leave_commit(&output));
+    let output = bench.input_that_leaves(IPCP, REQUEST, 7, &GOOD_IPCP);
     // IPCP goes down, the link sends its own request, and the peer's request is withheld again.
     assert_matches!(output[..], [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, REQUEST, ..)]);
-    let (id, options) = last_request(&output, IPCP);
-    let output = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = output[..] else { panic!("{output:?}") };
+    let serial = expect_open_serial(&bench.ack_request(&output, IPCP));
     assert_eq!(bench.accept_commit(serial), [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]);
 }
 
@@ -106,8 +102,7 @@ fn open_at_the_second_attempt() -> LinkFixture {
     assert_eq!(bench.input(IPCP, ACK, id, &options), []);
     let nak = packet(IPCP, NAK, 6, &GOOD_IPCP);
     assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), [nak]);
-    let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let [LinkOutput::Open(serial, _)] = output[..] else { panic!("{output:?}") };
+    let serial = expect_open_serial(&bench.input(IPCP, REQUEST, 7, &GOOD_IPCP));
     bench.accept_commit(serial);
     bench
 }
@@ -145,8 +140,7 @@ fn duplicate_of_a_refused_request_does_not_replace_the_deferred_one() {
     }
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
     assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), []);
-    let output = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = output[..] else { panic!("{output:?}") };
+    let serial = expect_open_serial(&bench.input(IPCP, ACK, id, &options));
     assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), []);
     assert_eq!(bench.accept_commit(serial), [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]);
 }
@@ -154,8 +148,7 @@ fn duplicate_of_a_refused_request_does_not_replace_the_deferred_one() {
 #[test]
 fn ipcp_terminate_waits_for_the_commit_and_ends_the_link() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
-    let output = bench.input(IPCP, TERMINATE, 8, &[]);
-    let output = bench.accept_commit(expect_leave_commit(&output));
+    let output = bench.input_that_leaves(IPCP, TERMINATE, 8, &[]);
     assert_eq!(output, [LinkOutput::Down(Ncp::Ipcp), packet(IPCP, TERMINATE_ACK, 8, &[])]);
     let output = bench.run_until(seconds(20));
     assert_matches!(output[0], LinkOutput::Packet(LCP, TERMINATE, ..));
@@ -165,11 +158,9 @@ fn ipcp_terminate_waits_for_the_commit_and_ends_the_link() {
 #[test]
 fn s_122_protocol_reject_of_open_ipcp_waits_for_the_commit() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
-    let output = bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x21, 1]);
-    let output = bench.accept_commit(expect_leave_commit(&output));
+    let output = bench.input_that_leaves(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x21, 1]);
     assert_matches!(output[..], [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, TERMINATE, ..)]);
-    let output = bench.run_until(seconds(20));
-    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))));
+    assert_eq!(bench.cause_by(seconds(20)), Cause::NoNcp(Some(Ncp::Ipcp)));
 }
 
 #[test]
@@ -202,8 +193,7 @@ fn s_123_lcp_renegotiation_waits_for_the_commit_and_reauthenticates() {
 #[test]
 fn s_124_terminate_ack_on_an_open_link_waits_for_the_commit() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
-    let output = bench.input(LCP, TERMINATE, 9, &[]);
-    let output = bench.accept_commit(expect_leave_commit(&output));
+    let output = bench.input_that_leaves(LCP, TERMINATE, 9, &[]);
     assert_eq!(output, [LinkOutput::Down(Ncp::Ipcp), packet(LCP, TERMINATE_ACK, 9, &[])]);
     assert_eq!(bench.next_timer(), [LinkOutput::Finished(Cause::Terminated(Direction::Peer))]);
 }
@@ -262,8 +252,7 @@ fn close_times_out_silently_without_a_commit() {
 fn terminate_while_opening_waits_for_the_open_and_close_commits() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let output = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(open, _)] = output[..] else { panic!("{output:?}") };
+    let open = expect_open_serial(&bench.input(IPCP, ACK, id, &options));
     assert_eq!(bench.input(LCP, TERMINATE, 9, &[]), []);
     let leave = expect_leave_commit(&bench.accept_commit(open));
     // IPCP never opened, so it does not go down.

@@ -4,20 +4,27 @@
 use std::assert_matches;
 use std::time::Duration;
 
-use holdfast_ppp::{AuthMethod, Cause, Direction, LinkConfig, frame};
+use holdfast_ppp::{AuthMethod, Cause, Direction, frame};
 
-use crate::fixture::{CHAP, LCP, PEER, REQUEST, encode, seconds};
-use crate::simulation::Simulation;
+use crate::fixture::{CHAP, LCP, METHODS, PEER, REQUEST, config_with_auth, encode, seconds};
+use crate::simulation::{FrameLossFn, Simulation, lose_randomly};
 
-const METHODS: [AuthMethod; 3] = [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2];
-
-fn config(method: AuthMethod) -> LinkConfig {
-    LinkConfig { auth: vec![method], ..LinkConfig::default() }
+fn simulation(method: AuthMethod) -> Simulation {
+    Simulation::new(config_with_auth(&[method]))
 }
 
-/// Whether this frame is a Configure-Request of LCP from the server.
-fn is_lcp_request(octets: &[u8]) -> bool {
-    octets.starts_with(&frame::encode(LCP, &[REQUEST]))
+/// Loses only the first packet with this protocol and code.
+fn lose_first(protocol: u16, code: u8) -> FrameLossFn {
+    let mut lost = false;
+    Box::new(move |octets| {
+        octets.starts_with(&frame::encode(protocol, &[code])) && !std::mem::replace(&mut lost, true)
+    })
+}
+
+/// Loses only the frame at this position, counted from 0.
+fn lose_nth(nth: u32) -> FrameLossFn {
+    let mut positions = 0..;
+    Box::new(move |_| positions.next() == Some(nth))
 }
 
 /// Asserts that both sides stay up for five minutes without reconnecting.
@@ -32,7 +39,7 @@ fn assert_stays_up(world: &mut Simulation) {
 #[test]
 fn client_connects_with_every_auth_method() {
     for method in METHODS {
-        let mut world = Simulation::new(config(method));
+        let mut world = simulation(method);
         world.dial_in();
         assert!(world.now <= seconds(1), "{method:?}");
         let row = world.row.clone().unwrap();
@@ -44,9 +51,8 @@ fn client_connects_with_every_auth_method() {
 #[test]
 fn lost_first_lcp_request_delays_setup_by_one_second() {
     for method in METHODS {
-        let mut world = Simulation::new(config(method));
-        let mut lost = false;
-        world.lose = Box::new(move |octets| is_lcp_request(octets) && !std::mem::replace(&mut lost, true));
+        let mut world = simulation(method);
+        world.lose = lose_first(LCP, REQUEST);
         world.dial_in();
         assert!(world.now <= seconds(2), "{method:?}");
         assert_stays_up(&mut world);
@@ -57,12 +63,8 @@ fn lost_first_lcp_request_delays_setup_by_one_second() {
 fn setup_succeeds_despite_any_single_lost_frame() {
     for method in METHODS {
         for nth in 0..16 {
-            let mut world = Simulation::new(config(method));
-            let mut seen = 0;
-            world.lose = Box::new(move |_| {
-                seen += 1;
-                seen == nth + 1
-            });
+            let mut world = simulation(method);
+            world.lose = lose_nth(nth);
             world.dial_in();
             assert_stays_up(&mut world);
         }
@@ -73,11 +75,8 @@ fn setup_succeeds_despite_any_single_lost_frame() {
 #[test]
 fn lost_chap_success_delays_setup_by_one_second() {
     for method in [AuthMethod::ChapMd5, AuthMethod::MsChapV2] {
-        let mut world = Simulation::new(config(method));
-        let mut lost = false;
-        world.lose = Box::new(move |octets| {
-            octets.starts_with(&frame::encode(CHAP, &[3])) && !std::mem::replace(&mut lost, true)
-        });
+        let mut world = simulation(method);
+        world.lose = lose_first(CHAP, 3);
         world.dial_in();
         assert!(world.now <= seconds(2), "{method:?}");
         assert_eq!(world.authentications, 1);
@@ -88,14 +87,8 @@ fn lost_chap_success_delays_setup_by_one_second() {
 #[test]
 fn setup_succeeds_despite_random_frame_loss() {
     for seed in 1..40_u64 {
-        let mut world = Simulation::new(config(AuthMethod::ChapMd5));
-        let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        world.lose = Box::new(move |_| {
-            state ^= state << 13;
-            state ^= state >> 7;
-            state ^= state << 17;
-            state % 4 == 0
-        });
+        let mut world = simulation(AuthMethod::ChapMd5);
+        world.lose = lose_randomly(seed, 4);
         world.client.dial(world.now);
         world.run_for(seconds(40));
         assert!(world.client.is_up() || world.finished.is_some() || world.row.is_none(), "seed {seed}");
@@ -110,7 +103,7 @@ fn setup_succeeds_despite_random_frame_loss() {
 #[test]
 fn slow_commit_only_delays_setup() {
     for (delay, limit) in [(0, 1), (500, 2), (2000, 4), (10_000, 15)] {
-        let mut world = Simulation::new(config(AuthMethod::ChapMd5));
+        let mut world = simulation(AuthMethod::ChapMd5);
         world.commit_delay = Some(Duration::from_millis(delay));
         world.dial_in();
         assert!(world.now <= seconds(limit), "{delay} ms: {:?}", world.now);
@@ -120,7 +113,7 @@ fn slow_commit_only_delays_setup() {
 
 #[test]
 fn client_does_not_come_up_without_a_commit() {
-    let mut world = Simulation::new(config(AuthMethod::ChapMd5));
+    let mut world = simulation(AuthMethod::ChapMd5);
     world.commit_delay = None;
     world.client.dial(world.now);
     world.run_for(seconds(70));
@@ -131,7 +124,7 @@ fn client_does_not_come_up_without_a_commit() {
 #[test]
 fn s_123_a_client_that_renegotiates_authenticates_again_and_comes_up_again() {
     for method in METHODS {
-        let mut world = Simulation::new(config(method));
+        let mut world = simulation(method);
         world.dial_in();
         world.run_for(seconds(10));
         world.client.magic = 0xc11e_0002;
@@ -144,7 +137,7 @@ fn s_123_a_client_that_renegotiates_authenticates_again_and_comes_up_again() {
 
 #[test]
 fn ipcp_renegotiation_does_not_repeat_authentication() {
-    let mut world = Simulation::new(config(AuthMethod::Pap));
+    let mut world = simulation(AuthMethod::Pap);
     world.dial_in();
     world.link.set_data_seen();
     world.client.renegotiate_ipcp(world.now);
@@ -155,7 +148,7 @@ fn ipcp_renegotiation_does_not_repeat_authentication() {
 
 #[test]
 fn restoring_an_open_link_is_invisible_to_the_client() {
-    let mut world = Simulation::new(config(AuthMethod::MsChapV2));
+    let mut world = simulation(AuthMethod::MsChapV2);
     world.dial_in();
     for _ in 0..5 {
         world.run_for(seconds(37));
@@ -168,7 +161,7 @@ fn restoring_an_open_link_is_invisible_to_the_client() {
 #[test]
 fn setup_succeeds_despite_a_restart_at_any_moment() {
     for millis in (0..400).step_by(5) {
-        let mut world = Simulation::new(config(AuthMethod::ChapMd5));
+        let mut world = simulation(AuthMethod::ChapMd5);
         world.client.dial(world.now);
         world.run_for(Duration::from_millis(millis));
         world.restart_link();
@@ -180,7 +173,7 @@ fn setup_succeeds_despite_a_restart_at_any_moment() {
 
 /// Returns a simulation in which the client requests IPv4 and IPv6, and the server allows both.
 fn dual_stack_simulation() -> Simulation {
-    let mut world = Simulation::new(config(AuthMethod::ChapMd5));
+    let mut world = simulation(AuthMethod::ChapMd5);
     world.grants_ipv6 = true;
     world.client.wants_ipv6 = true;
     world
@@ -208,11 +201,7 @@ fn dual_stack_comes_up_despite_slow_commits() {
 fn dual_stack_comes_up_despite_any_single_lost_frame() {
     for nth in 0..24 {
         let mut world = dual_stack_simulation();
-        let mut seen = 0;
-        world.lose = Box::new(move |_| {
-            seen += 1;
-            seen == nth + 1
-        });
+        world.lose = lose_nth(nth);
         world.dial_in();
         world.run_for(seconds(10));
         assert_dual_stack_stays_up(&mut world);
@@ -238,7 +227,7 @@ fn ipv4_comes_up_if_only_one_side_enables_ipv6() {
     world.dial_in();
     assert_stays_up(&mut world);
     assert!(!world.client.has_ipv6());
-    let mut world = Simulation::new(config(AuthMethod::Pap));
+    let mut world = simulation(AuthMethod::Pap);
     world.grants_ipv6 = true;
     world.dial_in();
     assert_stays_up(&mut world);
@@ -247,7 +236,7 @@ fn ipv4_comes_up_if_only_one_side_enables_ipv6() {
 
 #[test]
 fn s_124_client_hangup_ends_the_link_and_removes_its_stored_state() {
-    let mut world = Simulation::new(config(AuthMethod::Pap));
+    let mut world = simulation(AuthMethod::Pap);
     world.commit_delay = Some(Duration::from_millis(500));
     world.dial_in();
     world.client.hang_up(world.now);
@@ -257,7 +246,7 @@ fn s_124_client_hangup_ends_the_link_and_removes_its_stored_state() {
 
 #[test]
 fn local_close_sends_a_terminate_request_to_the_client() {
-    let mut world = Simulation::new(config(AuthMethod::Pap));
+    let mut world = simulation(AuthMethod::Pap);
     world.dial_in();
     world.link.close(world.now, Cause::Administrative);
     world.run_for(seconds(1));
@@ -267,7 +256,7 @@ fn local_close_sends_a_terminate_request_to_the_client() {
 
 #[test]
 fn wrong_magic_number_in_echo_replies_does_not_end_the_link() {
-    let mut world = Simulation::new(config(AuthMethod::Pap));
+    let mut world = simulation(AuthMethod::Pap);
     world.dial_in();
     world.client.magic = 0xbad;
     world.run_for(seconds(120));
@@ -277,7 +266,7 @@ fn wrong_magic_number_in_echo_replies_does_not_end_the_link() {
 
 #[test]
 fn retransmission_crossing_the_ack_does_not_take_the_client_down() {
-    let mut world = Simulation::new(config(AuthMethod::Pap));
+    let mut world = simulation(AuthMethod::Pap);
     world.commit_delay = Some(Duration::from_millis(2995));
     world.dial_in();
     assert_stays_up(&mut world);
@@ -286,7 +275,7 @@ fn retransmission_crossing_the_ack_does_not_take_the_client_down() {
 
 #[test]
 fn stray_frames_on_an_open_link_change_nothing() {
-    let mut world = Simulation::new(config(AuthMethod::Pap));
+    let mut world = simulation(AuthMethod::Pap);
     world.dial_in();
     for frame in
         [encode(LCP, 2, 9, &[]), encode(LCP, 3, 9, &[]), encode(LCP, 4, 9, &[]), encode(0x8057, 1, 1, &[])]

@@ -199,8 +199,7 @@ fn peer_can_close_and_reopen_one_ncp() {
     );
     bench.run_until(bench.now + seconds(4));
     let output = bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);
-    let (id, options) = last_request(&output, IPV6CP);
-    let output = bench.input(IPV6CP, ACK, id, &options);
+    let output = bench.ack_request(&output, IPV6CP);
     let (serial, _) = expect_open_commit(&output);
     assert_eq!(bench.accept_commit(serial), outputs_on_open(1));
 }
@@ -230,8 +229,7 @@ fn renegotiating_one_ncp_leaves_the_other_open() {
     assert_eq!(open_and_granted_ncps(&row), (vec![Ncp::Ipcp], vec![Ncp::Ipv6cp]));
     let output = bench.accept_commit(serial);
     assert_eq!(output[0], LinkOutput::Down(Ncp::Ipv6cp));
-    let (id, options) = last_request(&output, IPV6CP);
-    let output = bench.input(IPV6CP, ACK, id, &options);
+    let output = bench.ack_request(&output, IPV6CP);
     let (serial, row) = expect_open_commit(&output);
     assert_eq!(row.ncps.len(), 2);
     assert_eq!(
@@ -271,8 +269,7 @@ fn duplicate_request_of_either_ncp_is_acknowledged_again() {
 #[test]
 fn lcp_terminate_takes_both_ncps_down() {
     let (mut bench, _) = open();
-    let output = bench.input(LCP, TERMINATE, 9, &[]);
-    let output = bench.accept_commit(expect_leave_commit(&output));
+    let output = bench.input_that_leaves(LCP, TERMINATE, 9, &[]);
     assert_eq!(
         output,
         [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Down(Ncp::Ipv6cp), packet(LCP, TERMINATE_ACK, 9, &[])]

@@ -7,8 +7,8 @@ use std::time::Duration;
 use holdfast_ppp::frame::{self, Frame};
 use holdfast_ppp::packet::Packet;
 use holdfast_ppp::{
-    AuthRequest, Cause, Counter, IpcpConfig, Ipv6cpConfig, Link, LinkConfig, Ncp, OpenLink, Output, Proxy,
-    Transition, Verdict,
+    AuthMethod, AuthRequest, Cause, Counter, IpcpConfig, Ipv6cpConfig, Link, LinkConfig, Ncp, OpenLink,
+    Output, Proxy, Transition, Verdict,
 };
 
 pub(crate) const LCP: u16 = 0xc021;
@@ -31,6 +31,8 @@ pub(crate) const ECHO_REPLY: u8 = 10;
 pub(crate) const LOCAL: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 pub(crate) const PEER: Ipv4Addr = Ipv4Addr::new(100, 64, 3, 7);
 pub(crate) const DNS: Ipv4Addr = Ipv4Addr::new(9, 9, 9, 9);
+
+pub(crate) const METHODS: [AuthMethod; 3] = [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2];
 
 /// The peer's magic number, which is also part of `PEER_OPTIONS`.
 pub(crate) const PEER_MAGIC: u32 = 0x1122_3344;
@@ -68,7 +70,11 @@ pub(crate) const fn seconds(n: u64) -> Duration {
 
 /// Returns a configuration without authentication, for tests of the other phases.
 pub(crate) fn config_without_auth() -> LinkConfig {
-    LinkConfig { auth: Vec::new(), ..LinkConfig::default() }
+    config_with_auth(&[])
+}
+
+pub(crate) fn config_with_auth(methods: &[AuthMethod]) -> LinkConfig {
+    LinkConfig { auth: methods.to_vec(), ..LinkConfig::default() }
 }
 
 pub(crate) fn ipcp_config() -> IpcpConfig {
@@ -196,10 +202,42 @@ impl LinkFixture {
         self.run_until(due)
     }
 
+    /// Advances time to `until`. The last output must be the end of the link, whose cause is returned.
+    #[track_caller]
+    pub(crate) fn cause_by(&mut self, until: Duration) -> Cause {
+        let output = self.run_until(until);
+        let [.., LinkOutput::Finished(cause)] = output[..] else { panic!("{output:?}") };
+        cause
+    }
+
+    /// Acknowledges the last Configure-Request for `protocol` in `output`.
+    pub(crate) fn ack_request(&mut self, output: &[LinkOutput], protocol: u16) -> Vec<LinkOutput> {
+        let (id, options) = last_request(output, protocol);
+        self.input(protocol, ACK, id, &options)
+    }
+
+    /// Acknowledges an LCP Terminate-Request, which must be the only output.
+    #[track_caller]
+    pub(crate) fn ack_terminate(&mut self, output: &[LinkOutput]) -> Vec<LinkOutput> {
+        let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = output else { panic!("{output:?}") };
+        self.input(LCP, TERMINATE_ACK, *id, &[])
+    }
+
+    /// Sends a packet whose only effect must be a commit that leaves the open state, and accepts that commit.
+    pub(crate) fn input_that_leaves(
+        &mut self,
+        protocol: u16,
+        code: u8,
+        id: u8,
+        data: &[u8],
+    ) -> Vec<LinkOutput> {
+        let serial = expect_leave_commit(&self.input(protocol, code, id, data));
+        self.accept_commit(serial)
+    }
+
     /// Opens LCP by acknowledging the link's request and sending the peer's request.
     pub(crate) fn open_lcp(&mut self, output: &[LinkOutput]) -> Vec<LinkOutput> {
-        let (id, options) = last_request(output, LCP);
-        assert_eq!(self.input(LCP, ACK, id, &options), []);
+        assert_eq!(self.ack_request(output, LCP), []);
         let mut output = self.input(LCP, REQUEST, 1, &PEER_OPTIONS);
         assert_eq!(output.remove(0), packet(LCP, ACK, 1, &PEER_OPTIONS));
         output
@@ -208,11 +246,7 @@ impl LinkFixture {
     /// Returns a link without authentication in the network phase, and the identifier and options of its IPCP
     /// request.
     pub(crate) fn in_network(config: LinkConfig) -> (Self, u8, Vec<u8>) {
-        Self::in_network_with(config, accept())
-    }
-
-    fn in_network_with(config: LinkConfig, verdict: Verdict) -> (Self, u8, Vec<u8>) {
-        let (bench, output) = Self::authorized(config, verdict);
+        let (bench, output) = Self::authorized(config, accept());
         let (id, options) = last_request(&output, IPCP);
         (bench, id, options)
     }
@@ -220,9 +254,8 @@ impl LinkFixture {
     /// Returns a link without authentication in the network phase, and its outputs after `verdict`.
     pub(crate) fn authorized(config: LinkConfig, verdict: Verdict) -> (Self, Vec<LinkOutput>) {
         let (mut bench, output) = Self::start(config);
-        let output = bench.open_lcp(&output);
-        let [LinkOutput::Authenticate(serial, _)] = &output[..] else { panic!("{output:?}") };
-        let output = bench.verdict(*serial, verdict);
+        let serial = expect_auth_serial(&bench.open_lcp(&output));
+        let output = bench.verdict(serial, verdict);
         (bench, output)
     }
 
@@ -233,8 +266,8 @@ impl LinkFixture {
 
     /// Returns a link and its row with only IPCP open, even if `verdict` allows IPV6CP too.
     pub(crate) fn open_with(config: LinkConfig, verdict: Verdict) -> (Self, OpenLink) {
-        let (mut bench, id, options) = Self::in_network_with(config, verdict);
-        assert_eq!(bench.input(IPCP, ACK, id, &options), []);
+        let (mut bench, output) = Self::authorized(config, verdict);
+        assert_eq!(bench.ack_request(&output, IPCP), []);
         let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
         let [LinkOutput::Open(serial, row)] = &output[..] else { panic!("{output:?}") };
         let output = bench.accept_commit(*serial);
@@ -257,4 +290,16 @@ pub(crate) fn expect_leave_commit(output: &[LinkOutput]) -> u32 {
         [LinkOutput::Leave(serial, _)] => *serial,
         other => panic!("expected only a Leave: {other:?}"),
     }
+}
+
+#[track_caller]
+pub(crate) fn expect_open_serial(output: &[LinkOutput]) -> u32 {
+    let [LinkOutput::Open(serial, _)] = output else { panic!("expected only an Open: {output:?}") };
+    *serial
+}
+
+#[track_caller]
+pub(crate) fn expect_auth_serial(output: &[LinkOutput]) -> u32 {
+    let [LinkOutput::Authenticate(serial, _)] = output else { panic!("expected only a login: {output:?}") };
+    *serial
 }

@@ -29,7 +29,7 @@ fn s_130_missing_address_gets_two_naks_and_then_ends_the_link() {
         [LinkOutput::Packet(IPCP, TERMINATE, ..), LinkOutput::Packet(LCP, TERMINATE, ..)]
     );
     let cause = Cause::NoAgreement(Ncp::Ipcp, Direction::Local);
-    assert_eq!(bench.run_until(seconds(10)).last(), Some(&LinkOutput::Finished(cause)));
+    assert_eq!(bench.cause_by(seconds(10)), cause);
     assert_eq!((cause.code(), cause.protocol()), (19, IPCP));
 }
 
@@ -42,8 +42,7 @@ fn s_117_s_130_a_peer_that_insists_on_its_address_is_refused() {
     }
     assert_eq!(bench.input(IPCP, REQUEST, 5, &foreign), [packet(IPCP, REJECT, 5, &foreign)]);
     bench.input(IPCP, REQUEST, 6, &foreign);
-    let output = bench.run_until(seconds(20));
-    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::AddressRefused(Ncp::Ipcp))));
+    assert_eq!(bench.cause_by(seconds(20)), Cause::AddressRefused(Ncp::Ipcp));
 }
 
 #[test]
@@ -119,9 +118,8 @@ fn repeated_naks_of_the_local_address_end_the_link() {
         id = next;
     }
     bench.input(IPCP, NAK, id, &[3, 6, 1, 2, 3, 4]);
-    let output = bench.run_until(seconds(10));
     let cause = Cause::NoAgreement(Ncp::Ipcp, Direction::Peer);
-    assert_eq!(output.last(), Some(&LinkOutput::Finished(cause)));
+    assert_eq!(bench.cause_by(seconds(10)), cause);
 }
 
 #[test]
@@ -132,8 +130,7 @@ fn ipcp_without_an_answer_ends_the_link() {
         output.iter().filter(|output| matches!(output, LinkOutput::Packet(IPCP, REQUEST, ..))).count();
     assert_eq!(requests, 9);
     assert_matches!(output.last(), Some(LinkOutput::Packet(LCP, TERMINATE, ..)));
-    let output = bench.run_until(seconds(40));
-    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::NcpTimeout(Ncp::Ipcp))));
+    assert_eq!(bench.cause_by(seconds(40)), Cause::NcpTimeout(Ncp::Ipcp));
 }
 
 #[test]

@@ -107,7 +107,7 @@ fn missing_identifier_gets_two_naks_and_then_ends_the_protocol() {
     }
     bench.input(IPV6CP, REQUEST, 3, &[]);
     let cause = Cause::NoAgreement(Ncp::Ipv6cp, Direction::Local);
-    assert_eq!(bench.run_until(seconds(10)).last(), Some(&LinkOutput::Finished(cause)));
+    assert_eq!(bench.cause_by(seconds(10)), cause);
 }
 
 #[test]
@@ -120,8 +120,7 @@ fn s_117_s_131_peer_that_insists_on_a_zero_interface_id_is_refused() {
         );
     }
     bench.input(IPV6CP, REQUEST, 15, &option(ZERO));
-    let output = bench.run_until(seconds(20));
-    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::NoAgreement(Ncp::Ipv6cp, Direction::Local))));
+    assert_eq!(bench.cause_by(seconds(20)), Cause::NoAgreement(Ncp::Ipv6cp, Direction::Local));
 }
 
 #[test]
@@ -130,8 +129,7 @@ fn peer_that_insists_on_the_local_interface_id_is_refused() {
     (0..5).for_each(|id| _ = bench.input(IPV6CP, REQUEST, id, &own));
     assert_eq!(bench.input(IPV6CP, REQUEST, 5, &own), [packet(IPV6CP, REJECT, 5, &own)]);
     bench.input(IPV6CP, REQUEST, 6, &own);
-    let output = bench.run_until(seconds(20));
-    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::AddressRefused(Ncp::Ipv6cp))));
+    assert_eq!(bench.cause_by(seconds(20)), Cause::AddressRefused(Ncp::Ipv6cp));
 }
 
 #[test]
@@ -156,8 +154,7 @@ fn negotiated_local_interface_id_is_stored() {
     // committed.
     assert_eq!(bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP), []);
     let output = bench.input(IPV6CP, NAK, id, &option(wanted));
-    let (id, options) = last_request(&output, IPV6CP);
-    let output = bench.input(IPV6CP, ACK, id, &options);
+    let output = bench.ack_request(&output, IPV6CP);
     let [LinkOutput::Open(serial, row)] = &output[..] else { panic!("{output:?}") };
     assert_eq!(negotiated_config(row).local, wanted);
     assert_eq!(
@@ -185,7 +182,7 @@ fn repeated_naks_of_the_local_identifier_end_the_protocol() {
     }
     bench.input(IPV6CP, NAK, id, &option(ZERO));
     let cause = Cause::NoAgreement(Ncp::Ipv6cp, Direction::Peer);
-    assert_eq!(bench.run_until(seconds(10)).last(), Some(&LinkOutput::Finished(cause)));
+    assert_eq!(bench.cause_by(seconds(10)), cause);
 }
 
 #[test]

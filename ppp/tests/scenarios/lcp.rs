@@ -2,9 +2,11 @@
 
 use std::assert_matches;
 
-use holdfast_ppp::{AuthMethod, Cause, Counter, Direction, LinkConfig, Ncp};
+use holdfast_ppp::{AuthMethod, Cause, Counter, Direction, Ncp};
 
 use crate::fixture::*;
+
+const STRONGEST_FIRST: [AuthMethod; 3] = [AuthMethod::MsChapV2, AuthMethod::ChapMd5, AuthMethod::Pap];
 
 /// The magic number in a list of LCP options.
 fn magic_of(options: &[u8]) -> Vec<u8> {
@@ -68,8 +70,7 @@ fn s_112_looped_back_requests_end_the_link() {
         (id, options) = next;
     }
     let output = bench.input(LCP, REQUEST, id, &options);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else { panic!("{output:?}") };
-    assert_eq!(bench.input(LCP, TERMINATE_ACK, *id, &[]), [LinkOutput::Finished(Cause::Loop)]);
+    assert_eq!(bench.ack_terminate(&output), [LinkOutput::Finished(Cause::Loop)]);
 }
 
 #[test]
@@ -119,15 +120,13 @@ fn s_114_reject_with_unrequested_or_reordered_options_is_dropped() {
 
 #[test]
 fn s_115_reject_of_authentication_ends_the_link() {
-    let config = LinkConfig { auth: vec![AuthMethod::ChapMd5], ..LinkConfig::default() };
-    let (mut bench, output) = LinkFixture::start(config);
+    let (mut bench, output) = LinkFixture::start(config_with_auth(&[AuthMethod::ChapMd5]));
     let (id, options) = last_request(&output, LCP);
     assert_eq!(options[4..9], [3, 5, 0xc2, 0x23, 5]);
     let output = bench.input(LCP, REJECT, id, &options[4..9]);
     assert_matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]);
-    let output = bench.run_until(seconds(10));
     let cause = Cause::AuthUnacceptable(AuthMethod::ChapMd5);
-    assert_eq!(output.last(), Some(&LinkOutput::Finished(cause)));
+    assert_eq!(bench.cause_by(seconds(10)), cause);
     assert_eq!((cause.code(), cause.protocol(), cause.direction()), (15, CHAP, Direction::Peer));
     assert_eq!(cause.cdn_result(), 3);
 }
@@ -149,11 +148,7 @@ fn s_115_reject_of_mru_or_magic_drops_the_option() {
 
 #[test]
 fn s_116_nak_of_authentication_selects_the_next_allowed_method() {
-    let config = LinkConfig {
-        auth: vec![AuthMethod::MsChapV2, AuthMethod::ChapMd5, AuthMethod::Pap],
-        ..LinkConfig::default()
-    };
-    let (mut bench, output) = LinkFixture::start(config);
+    let (mut bench, output) = LinkFixture::start(config_with_auth(&STRONGEST_FIRST));
     let (id, options) = last_request(&output, LCP);
     assert_eq!(options[4..9], [3, 5, 0xc2, 0x23, 0x81]);
     // An allowed method that the peer proposes takes precedence over the configured order.
@@ -166,9 +161,10 @@ fn s_116_nak_of_authentication_selects_the_next_allowed_method() {
     assert_eq!(options[4..9], [3, 5, 0xc2, 0x23, 5]);
     // The list is exhausted.
     let output = bench.input(LCP, NAK, id, &[3, 4, 0xc2, 0x27]);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else { panic!("{output:?}") };
-    let output = bench.input(LCP, TERMINATE_ACK, *id, &[]);
-    assert_eq!(output, [LinkOutput::Finished(Cause::AuthUnacceptable(AuthMethod::ChapMd5))]);
+    assert_eq!(
+        bench.ack_terminate(&output),
+        [LinkOutput::Finished(Cause::AuthUnacceptable(AuthMethod::ChapMd5))]
+    );
 }
 
 /// RFC 1661 §5.3: a Nak may list an option several times, and one of the values is to be chosen.
@@ -178,11 +174,7 @@ fn s_116_first_allowed_of_several_proposed_methods_is_selected() {
         (&[3, 4, 0xc0, 0x23, 3, 4, 0xc2, 0x27][..], [3, 4, 0xc0, 0x23]),
         (&[3, 4, 0xc2, 0x27, 3, 4, 0xc0, 0x23], [3, 4, 0xc0, 0x23]),
     ] {
-        let config = LinkConfig {
-            auth: vec![AuthMethod::MsChapV2, AuthMethod::ChapMd5, AuthMethod::Pap],
-            ..LinkConfig::default()
-        };
-        let (mut bench, output) = LinkFixture::start(config);
+        let (mut bench, output) = LinkFixture::start(config_with_auth(&STRONGEST_FIRST));
         let (id, _) = last_request(&output, LCP);
         let output = bench.input(LCP, NAK, id, proposals);
         assert_eq!(last_request(&output, LCP).1[4..8], want);
@@ -191,8 +183,7 @@ fn s_116_first_allowed_of_several_proposed_methods_is_selected() {
 
 #[test]
 fn s_116_pap_is_not_offered_when_only_chap_is_allowed() {
-    let config = LinkConfig { auth: vec![AuthMethod::ChapMd5], ..LinkConfig::default() };
-    let (mut bench, output) = LinkFixture::start(config);
+    let (mut bench, output) = LinkFixture::start(config_with_auth(&[AuthMethod::ChapMd5]));
     let (id, _) = last_request(&output, LCP);
     let output = bench.input(LCP, NAK, id, &[3, 4, 0xc0, 0x23]);
     assert_matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]);
@@ -244,15 +235,13 @@ fn s_118_ten_requests_without_an_answer_end_the_link() {
 fn s_118_lcp_that_never_converges_times_out() {
     let (mut bench, _) = LinkFixture::start(config_without_auth());
     bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
-    let output = bench.run_until(seconds(60));
-    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::LcpTimeout)));
+    assert_eq!(bench.cause_by(seconds(60)), Cause::LcpTimeout);
     assert_eq!(Cause::LcpTimeout.code(), 5);
 }
 
 #[test]
 fn s_119_ipcp_before_authentication_is_dropped() {
-    let config = LinkConfig { auth: vec![AuthMethod::Pap], ..LinkConfig::default() };
-    let (mut bench, output) = LinkFixture::start(config);
+    let (mut bench, output) = LinkFixture::start(config_with_auth(&[AuthMethod::Pap]));
     assert_eq!(bench.input(IPCP, REQUEST, 1, &GOOD_IPCP), []);
     bench.open_lcp(&output);
     assert_eq!(bench.input(IPCP, REQUEST, 1, &GOOD_IPCP), []);
@@ -300,9 +289,7 @@ fn s_122_protocol_reject_of_lcp_is_fatal() {
 fn s_122_protocol_reject_of_ipcp_ends_an_ipv4_only_link() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
     let output = bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x21, 1, 1, 0, 4]);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else { panic!("{output:?}") };
-    let output = bench.input(LCP, TERMINATE_ACK, *id, &[]);
-    assert_eq!(output, [LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))]);
+    assert_eq!(bench.ack_terminate(&output), [LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))]);
 }
 
 #[test]
@@ -329,8 +316,7 @@ fn s_124_terminate_request_is_acked_and_ends_the_link_after_a_timeout() {
 fn terminate_request_before_lcp_opens_becomes_the_disconnect_cause() {
     let (mut bench, _) = LinkFixture::start(config_without_auth());
     assert_eq!(bench.input(LCP, TERMINATE, 9, &[]), [packet(LCP, TERMINATE_ACK, 9, &[])]);
-    let output = bench.run_until(seconds(60));
-    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::Terminated(Direction::Peer))));
+    assert_eq!(bench.cause_by(seconds(60)), Cause::Terminated(Direction::Peer));
 }
 
 #[test]
@@ -389,6 +375,5 @@ fn setup_timeout_ends_a_link_stuck_in_authentication() {
     bench.open_lcp(&output);
     let output = bench.run_until(seconds(60));
     assert_matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]);
-    let output = bench.run_until(seconds(70));
-    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::AuthTimeout(None))));
+    assert_eq!(bench.cause_by(seconds(70)), Cause::AuthTimeout(None));
 }

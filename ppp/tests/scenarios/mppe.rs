@@ -15,10 +15,9 @@ const STATELESS_128: [u8; 6] = [18, 6, 1, 0, 0, 0x40];
 /// Returns a link that has just authenticated its peer, and its outputs since then.
 fn authenticated_link(mode: Mode, keys: Option<Keys>) -> (LinkFixture, Vec<LinkOutput>) {
     let (mut bench, output) = LinkFixture::start(config_without_auth());
-    let output = bench.open_lcp(&output);
-    let [LinkOutput::Authenticate(serial, _)] = &output[..] else { panic!("{output:?}") };
+    let serial = expect_auth_serial(&bench.open_lcp(&output));
     bench.link.request_mppe(mode, keys);
-    let output = bench.verdict(*serial, accept());
+    let output = bench.verdict(serial, accept());
     (bench, output)
 }
 
@@ -38,10 +37,8 @@ fn open() -> LinkFixture {
     assert_eq!(bench.link.mppe_keys(), None);
     let output = bench.input(CCP, REQUEST, 1, &STATELESS_128);
     assert_eq!(output[0], packet(CCP, ACK, 1, &STATELESS_128));
-    let (id, options) = last_request(&output, IPCP);
-    let output = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = &output[..] else { panic!("{output:?}") };
-    bench.accept_commit(*serial);
+    let serial = expect_open_serial(&bench.ack_request(&output, IPCP));
+    bench.accept_commit(serial);
     assert_eq!(bench.link.mppe_keys(), Some(&Keys::new([1; 16], [2; 16])));
     bench
 }
@@ -94,11 +91,10 @@ fn peer_refusing_mppe_ends_the_link_only_if_mppe_is_required() {
 #[test]
 fn closing_link_no_longer_waits_for_the_auth_result() {
     let (mut bench, output) = LinkFixture::start(config_without_auth());
-    let output = bench.open_lcp(&output);
-    let [LinkOutput::Authenticate(serial, _)] = &output[..] else { panic!("{output:?}") };
-    assert!(bench.link.awaits_verdict(*serial) && !bench.link.awaits_verdict(serial + 1));
+    let serial = expect_auth_serial(&bench.open_lcp(&output));
+    assert!(bench.link.awaits_verdict(serial) && !bench.link.awaits_verdict(serial + 1));
     bench.close(holdfast_ppp::Cause::Administrative);
-    assert!(!bench.link.awaits_verdict(*serial));
+    assert!(!bench.link.awaits_verdict(serial));
 }
 
 #[test]

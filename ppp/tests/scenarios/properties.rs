@@ -65,19 +65,8 @@ struct ModelCheckedLink {
 }
 
 impl ModelCheckedLink {
-    fn start(config: LinkConfig) -> Self {
-        let (bench, output) = LinkFixture::start(config);
-        let mut watched = Self {
-            bench,
-            row: None,
-            pending: None,
-            authentication: None,
-            ours: BTreeMap::new(),
-            up: Vec::new(),
-            finished: false,
-        };
-        watched.check_outputs(output);
-        watched
+    fn new(bench: LinkFixture, row: Option<OpenLink>, up: Vec<Ncp>) -> Self {
+        Self { bench, row, pending: None, authentication: None, ours: BTreeMap::new(), up, finished: false }
     }
 
     fn apply_step(&mut self, step: RandomAction) {
@@ -177,7 +166,9 @@ proptest! {
 
     #[test]
     fn no_peer_input_opens_or_closes_a_protocol_before_the_commit(steps in vec(step(), 0..80)) {
-        let mut watched = ModelCheckedLink::start(config_without_auth());
+        let (bench, output) = LinkFixture::start(config_without_auth());
+        let mut watched = ModelCheckedLink::new(bench, None, Vec::new());
+        watched.check_outputs(output);
         for step in steps {
             watched.apply_step(step);
         }
@@ -187,15 +178,7 @@ proptest! {
     fn restored_link_never_opens_or_closes_a_protocol_before_the_commit(steps in vec(step(), 0..40), seed in any::<u64>()) {
         let (_, row) = LinkFixture::open_with(config_without_auth(), accept_dual_stack());
         let bench = LinkFixture::resume(config_without_auth(), &row, seconds(1), seed);
-        let mut watched = ModelCheckedLink {
-            bench,
-            row: Some(row),
-            pending: None,
-            authentication: None,
-            ours: BTreeMap::new(),
-            up: vec![Ncp::Ipcp],
-            finished: false,
-        };
+        let mut watched = ModelCheckedLink::new(bench, Some(row), vec![Ncp::Ipcp]);
         for step in steps {
             watched.apply_step(step);
         }
@@ -227,7 +210,7 @@ proptest! {
         frames in vec(vec(any::<u8>(), 0..60), 0..20),
         method in prop_oneof![Just(AuthMethod::Pap), Just(AuthMethod::ChapMd5), Just(AuthMethod::MsChapV2)],
     ) {
-        let (mut bench, said) = LinkFixture::start(LinkConfig { auth: vec![method], ..LinkConfig::default() });
+        let (mut bench, said) = LinkFixture::start(config_with_auth(&[method]));
         bench.open_lcp(&said);
         for frame in frames {
             bench.input_raw(&frame);

@@ -55,8 +55,7 @@ fn proxy_data_is_accepted_and_the_reply_uses_the_proxy_identifier() {
         assert!(request.verify(&Secret::new(*b"secret")).is_some());
         let output = bench.verdict(*serial, accept());
         assert_eq!(output[0], answer);
-        let (id, options) = last_request(&output, IPCP);
-        bench.input(IPCP, ACK, id, &options);
+        bench.ack_request(&output, IPCP);
         let output = bench.input(IPCP, REQUEST, 1, &GOOD_IPCP);
         let [LinkOutput::Open(_, row)] = &output[..] else { panic!("{output:?}") };
         assert_eq!((row.local_magic, row.peer_magic), (0xaabb_ccdd, PEER_MAGIC));
@@ -142,8 +141,7 @@ fn lcp_restart_by_the_client_discards_the_proxy_data() {
     let (mut bench, output) = LinkFixture::start_with(config(), Some(&chap()));
     let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
     let output = bench.input(LCP, REQUEST, 9, &PEER_OPTIONS);
-    let (id, options) = last_request(&output, LCP);
-    let output = bench.input(LCP, ACK, id, &options);
+    let output = bench.ack_request(&output, LCP);
     assert_matches!(output[..], [LinkOutput::Packet(CHAP, 1, ..)]);
     assert_eq!(bench.verdict(serial, accept()), []);
 }

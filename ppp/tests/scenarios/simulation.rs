@@ -13,13 +13,24 @@ use holdfast_ppp::packet::{Packet, parse_options};
 use holdfast_ppp::{Cause, Link, LinkConfig, Ncp, OpenLink, Output, Secret, Transition, Verdict};
 use holdfast_ppp_client::Client;
 
-use crate::fixture::{ACK, IPCP, IPV6CP, LCP, REJECT, REQUEST, ipcp_config, ipv6cp_config, seconds};
+use crate::fixture::{ACK, IPCP, IPV6CP, LCP, REJECT, REQUEST, ipcp_config, ipv6cp_config, reject, seconds};
 
 const LINE_DELAY: Duration = Duration::from_millis(10);
 const RADIUS_DELAY: Duration = Duration::from_millis(50);
 
 /// Decides whether a frame is lost.
 pub(crate) type FrameLossFn = Box<dyn FnMut(&[u8]) -> bool>;
+
+/// Loses one frame in `one_in`, as chosen by a xorshift generator.
+pub(crate) fn lose_randomly(seed: u64, one_in: u64) -> FrameLossFn {
+    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    Box::new(move |_| {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        state.is_multiple_of(one_in)
+    })
+}
 
 enum ScheduledEvent {
     ToServer(Vec<u8>),
@@ -159,19 +170,13 @@ impl Simulation {
                 self.authentications += 1;
                 let accepted = request.verify(&Secret::new(*b"clientPass"));
                 let verdict = match (accepted, request.credential.method()) {
-                    (Some(accepted), _) => Verdict::Accept {
+                    (None, Some(_)) => reject(b""),
+                    (accepted, _) => Verdict::Accept {
                         ipcp: Some(ipcp_config()),
                         ipv6cp: self.grants_ipv6.then(ipv6cp_config),
                         message: Vec::new(),
-                        ms_chap_success: accepted.ms_chap_success,
+                        ms_chap_success: accepted.and_then(|accepted| accepted.ms_chap_success),
                     },
-                    (None, None) => Verdict::Accept {
-                        ipcp: Some(ipcp_config()),
-                        ipv6cp: self.grants_ipv6.then(ipv6cp_config),
-                        message: Vec::new(),
-                        ms_chap_success: None,
-                    },
-                    (None, Some(_)) => Verdict::Reject { message: Vec::new(), ms_chap_error: None },
                 };
                 self.schedule(RADIUS_DELAY, ScheduledEvent::Verdict(serial, verdict));
             }
