@@ -36,16 +36,14 @@ fn s_39_retransmitted_icrq_creates_one_session() {
 
 #[test]
 fn s_70_icrq_before_scccn_is_an_error_unless_reordered() {
-    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
-    lns.drain();
+    let mut lns = ScriptedPeer::half_open(settings_without_secret());
     // An out-of-order ICRQ is buffered, because the SCCCN may only be delayed.
     let early = body(10, &[(true, 0, 14, &[0x30, 0x03]), SERIAL]);
     assert_eq!(lns.send_with_ns(2, None, &early), []);
     lns.send(None, &Message::Scccn(Scccn { response: None }));
     assert_matches!(lns.events()[..], [Event::Established, Event::CallRequested { .. }]);
     // An in-order ICRQ before the SCCCN is an error.
-    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
-    lns.drain();
+    let mut lns = ScriptedPeer::half_open(settings_without_secret());
     assert_eq!(expect_stopccn(&lns.send(None, &icrq(0x3003))), (7, Some(0)));
 }
 
@@ -88,8 +86,7 @@ fn s_73_icrq_with_nonzero_header_session_id_is_accepted() {
 fn s_74_iccn_for_unknown_session_is_acknowledged_and_ignored() {
     let mut lns = ScriptedPeer::open();
     for session in [None, Some(0x4004)] {
-        let ns = lns.ns;
-        assert!(only_acknowledged(&lns.send(session, &iccn()), ns + 1));
+        lns.send_expecting_zlb(session, &iccn());
     }
     assert_eq!(lns.events(), []);
 }
@@ -147,8 +144,7 @@ fn s_77_call_times_out_without_iccn() {
 fn s_78_cdn_with_header_session_0_is_matched_by_peer_session_id() {
     for connected in [false, true] {
         let mut lns = ScriptedPeer::with_call(connected);
-        let ns = lns.ns;
-        assert!(only_acknowledged(&lns.send(None, &cdn(Some(0x3003))), ns + 1));
+        lns.send_expecting_zlb(None, &cdn(Some(0x3003)));
         assert_matches!(
             lns.events()[..],
             [Event::CallClosed { local: Some(_), reason: CallEnd::Peer(Some(_)), .. }]
@@ -170,8 +166,7 @@ fn call_cancelled_before_the_icrp_cannot_be_accepted() {
 fn s_79_cdn_for_unknown_session_is_acknowledged() {
     let mut lns = ScriptedPeer::with_call(true);
     for (header, assigned) in [(Some(0x4005), None), (None, Some(0x3004)), (None, None)] {
-        let ns = lns.ns;
-        assert!(only_acknowledged(&lns.send(header, &cdn(assigned)), ns + 1));
+        lns.send_expecting_zlb(header, &cdn(assigned));
     }
     assert_eq!(lns.connection.call_count(), 1);
 }
@@ -207,8 +202,7 @@ fn s_84_lns_reports_wen_and_ignores_sli() {
     let mut lns = ScriptedPeer::with_call(true);
     let errors = CallErrors { crc: 7, ..CallErrors::default() };
     for _ in 0..3 {
-        let ns = lns.ns;
-        assert!(only_acknowledged(&lns.send(Some(0x4004), &Message::Wen(Wen { errors })), ns + 1));
+        lns.send_expecting_zlb(Some(0x4004), &Message::Wen(Wen { errors }));
         assert_eq!(lns.events(), [Event::WanErrors { local: session(0x4004), errors }]);
     }
     let accm = Accm { send: 0, receive: 0 };

@@ -94,8 +94,7 @@ fn s_54_unknown_mandatory_avp_clears_only_the_session() {
 fn s_55_an_unknown_mandatory_avp_of_a_tunnel_message_clears_the_tunnel() {
     let mut lns = ScriptedPeer::with_call(true);
     assert_eq!(expect_stopccn(&lns.send_body(None, &body(6, &[UNKNOWN]))), (2, Some(8)));
-    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
-    lns.drain();
+    let mut lns = ScriptedPeer::half_open(settings_without_secret());
     assert_eq!(expect_stopccn(&lns.send_body(None, &body(3, &[UNKNOWN]))), (2, Some(8)));
     let mut lac = ScriptedPeer::lac(settings_without_secret());
     lac.drain();

@@ -61,10 +61,8 @@ fn commit_releases_only_messages_queued_before_it_was_proposed() {
     let mut lns = ScriptedPeer::open();
     let (now, nr, ns) = (lns.now, lns.connection.progress().received, lns.connection.progress().queued);
     for peer in [0x3003, 0x3004] {
-        let header = header::ControlHeader { tunnel: None, session: None, ns: lns.ns, nr: ns };
+        lns.deliver(lns.ns, ns, Some(icrq(peer)));
         lns.ns += 1;
-        let datagram = icrq(peer).encode(header, None);
-        lns.connection.handle_input(now, &datagram).expect("valid");
     }
     lns.connection.accept_call(now, session(0x3003), session(1)).expect("offered");
     let proposed = lns.connection.progress();

@@ -4,12 +4,16 @@
 //! The secret is `tunnel-secret`. The LAC has tunnel 0x1001 and session 0x3003, and the LNS has tunnel 0x2002
 //! and session 0x4004.
 
+mod support;
+
 use holdfast_protocol::avp::{Context, DisconnectCause, ResultCode};
 use holdfast_protocol::challenge;
 use holdfast_protocol::header::{self, ControlHeader, DataHeader, Packet};
 use holdfast_protocol::iana::MessageType;
 use holdfast_protocol::message::*;
-use holdfast_protocol::{Secret, SessionId, TunnelId};
+use holdfast_protocol::{SessionId, TunnelId};
+use support::scripted::{sccrp, sccrq, secret};
+use support::{session, tunnel};
 
 const SCCRQ: &str = "c8020056000000000000000080080000000000018008000000020100800a0000000300000003800a000000076c6163\
      31800800000009100180080000000a000880160000000b000102030405060708090a0b0c0d0e0f";
@@ -30,14 +34,6 @@ fn decode_hex(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex")).collect()
 }
 
-fn tunnel(id: u16) -> TunnelId {
-    TunnelId::new(id).expect("not zero")
-}
-
-fn session(id: u16) -> SessionId {
-    SessionId::new(id).expect("not zero")
-}
-
 fn assert_encodes_and_decodes(
     hex: &str,
     (to_tunnel, to_session): (u16, u16),
@@ -55,32 +51,16 @@ fn assert_encodes_and_decodes(
 
 #[test]
 fn tunnel_setup_messages_match_the_reference_bytes() {
-    let secret = Secret::new("tunnel-secret");
+    let secret = secret();
     let ours: Vec<u8> = (0x00..0x10).collect();
     let theirs: Vec<u8> = (0x10..0x20).collect();
-    let sccrq = Sccrq {
-        framing: 3,
-        bearer: None,
-        tie_breaker: None,
-        firmware: None,
-        host_name: b"lac1".to_vec(),
-        vendor_name: None,
-        assigned_tunnel_id: tunnel(0x1001),
-        receive_window: 8,
-        challenge: Some(ours.clone()),
-    };
+    let sccrq = Sccrq { challenge: Some(ours.clone()), ..sccrq() };
     assert_eq!(Sccrq::peek_host_name(&decode_hex(SCCRQ)[12..]), Some(&b"lac1"[..]));
     assert_encodes_and_decodes(SCCRQ, (0, 0), (0, 0), Message::Sccrq(sccrq));
     let sccrp = Sccrp {
-        framing: 3,
-        bearer: None,
-        firmware: None,
-        host_name: b"lns1".to_vec(),
-        vendor_name: None,
-        assigned_tunnel_id: tunnel(0x2002),
-        receive_window: 16,
         response: Some(challenge::response(MessageType::Sccrp, &secret, &ours)),
         challenge: Some(theirs.clone()),
+        ..sccrp()
     };
     assert_encodes_and_decodes(SCCRP, (0x1001, 0), (0, 1), Message::Sccrp(sccrp));
     let scccn = Scccn { response: Some(challenge::response(MessageType::Scccn, &secret, &theirs)) };
@@ -89,16 +69,7 @@ fn tunnel_setup_messages_match_the_reference_bytes() {
 
 #[test]
 fn call_setup_messages_match_the_reference_bytes() {
-    let icrq = Icrq {
-        assigned_session_id: session(0x3003),
-        call_serial: 1,
-        bearer_type: None,
-        physical_channel: None,
-        calling_number: None,
-        called_number: None,
-        sub_address: None,
-        vendor_avps: Vec::new(),
-    };
+    let icrq = Icrq::new(session(0x3003), 1);
     assert_encodes_and_decodes(ICRQ, (0x2002, 0), (2, 1), Message::Icrq(icrq));
     let icrp = Icrp { assigned_session_id: session(0x4004) };
     assert_encodes_and_decodes(ICRP, (0x1001, 0x3003), (1, 3), Message::Icrp(icrp));

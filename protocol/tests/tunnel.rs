@@ -96,13 +96,11 @@ fn s_19_a_challenge_without_a_secret_is_refused() {
 #[test]
 fn s_20_missing_or_wrong_challenge_response_stops_the_tunnel() {
     for response in [None, Some([0; 16])] {
-        let mut lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
-        lns.drain();
+        let mut lns = ScriptedPeer::half_open(settings_with_challenge());
         assert_eq!(expect_stopccn(&lns.send(None, &Message::Scccn(Scccn { response }))), (4, Some(0)));
         assert_matches!(lns.events()[..], [Event::Closed(CloseReason::Local(_))]);
     }
-    let mut lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
-    lns.drain();
+    let mut lns = ScriptedPeer::half_open(settings_with_challenge());
     assert_eq!(expect_stopccn(&lns.send_body(None, &body(3, &[(true, 0, 13, &[0; 15])]))), (2, Some(2)));
     let mut lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
     let scccn = response_to(&lns.drain(), &secret());
@@ -154,8 +152,7 @@ fn s_22_the_higher_tie_breaker_loses() {
 
 #[test]
 fn s_23_sccrp_to_the_answering_side_is_a_state_error() {
-    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
-    lns.drain();
+    let mut lns = ScriptedPeer::half_open(settings_without_secret());
     assert_eq!(expect_stopccn(&lns.send(None, &Message::Sccrp(sccrp()))), (7, Some(0)));
 }
 
@@ -170,11 +167,9 @@ fn s_24_second_scccn_is_an_error_unless_it_is_a_retransmission() {
 
 #[test]
 fn s_25_tunnel_times_out_without_scccn() {
-    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
-    lns.drain();
+    let mut lns = ScriptedPeer::half_open(settings_without_secret());
     // The SCCRP is acknowledged, but the SCCCN never comes.
-    let zlb = header::ControlHeader { tunnel: None, session: None, ns: 1, nr: 1 }.encode(0);
-    lns.connection.handle_input(lns.now, &zlb).expect("valid");
+    lns.deliver(1, 1, None);
     assert_eq!(lns.wait(Duration::from_secs(59)), []);
     assert_eq!(expect_stopccn(&lns.wait(Duration::from_secs(1))), (1, Some(0)));
     assert_matches!(lns.events()[..], [Event::Closed(CloseReason::Local(_))]);
@@ -182,12 +177,9 @@ fn s_25_tunnel_times_out_without_scccn() {
 
 #[test]
 fn s_26_stopccn_with_tunnel_id_zero_ends_a_half_open_tunnel() {
-    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
-    lns.drain();
+    let mut lns = ScriptedPeer::half_open(settings_without_secret());
     let stop = StopCcn { assigned_tunnel_id: Some(tunnel(0x1001)), result: ResultCode::new(6) };
-    let header = header::ControlHeader { tunnel: None, session: None, ns: 1, nr: 0 };
-    let datagram = Message::StopCcn(stop).encode(header, None);
-    lns.connection.handle_input(lns.now, &datagram).expect("valid");
+    lns.deliver(1, 0, Some(Message::StopCcn(stop)));
     assert_eq!(lns.events(), [Event::Closed(CloseReason::Peer(Some(ResultCode::new(6))))]);
     assert!(only_acknowledged(&lns.drain(), 2));
 }
@@ -263,8 +255,7 @@ fn s_40_unresponsive_peer_times_out_after_31_seconds() {
 fn s_41_s_42_every_hello_is_acknowledged_even_with_a_session_id() {
     let mut lns = ScriptedPeer::open();
     for session in [None, None, Some(77)] {
-        let ns = lns.ns;
-        assert!(only_acknowledged(&lns.send(session, &Message::Hello), ns + 1));
+        lns.send_expecting_zlb(session, &Message::Hello);
         lns.now += Duration::from_secs(1);
     }
     assert_eq!(lns.events(), []);
@@ -277,8 +268,7 @@ fn s_36_s_37_a_zlb_changes_nothing_and_is_never_acknowledged() {
     lns.drain();
     let before = lns.connection.progress();
     for ns in [lns.ns + 5, 0, lns.ns] {
-        let zlb = header::ControlHeader { tunnel: None, session: None, ns, nr: 0 }.encode(0);
-        lns.connection.handle_input(lns.now, &zlb).expect("valid");
+        lns.deliver(ns, 0, None);
         assert_eq!(lns.drain(), []);
         assert_eq!(lns.connection.progress(), before);
     }
@@ -296,11 +286,8 @@ fn mutual_authentication_establishes_the_tunnel() {
 
 #[test]
 fn retransmitted_sccrq_is_only_acknowledged() {
-    let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
-    lns.drain();
-    let header = header::ControlHeader { tunnel: None, session: None, ns: 0, nr: 0 };
-    let repeated = Message::Sccrq(sccrq()).encode(header, None);
-    lns.connection.handle_input(lns.now, &repeated).expect("valid");
+    let mut lns = ScriptedPeer::half_open(settings_without_secret());
+    lns.deliver(0, 0, Some(Message::Sccrq(sccrq())));
     assert!(only_acknowledged(&lns.drain(), 1));
     assert_eq!(lns.events(), []);
 }
@@ -321,10 +308,7 @@ fn s_27_closed_tunnel_is_kept_31_seconds_despite_unacked_messages() {
     lns.drain();
     lns.wait(Duration::from_secs(20));
     let stop = StopCcn { assigned_tunnel_id: None, result: ResultCode::new(1) };
-    let header =
-        header::ControlHeader { tunnel: None, session: None, ns: lns.ns, nr: lns.nr.wrapping_sub(1) };
-    let datagram = Message::StopCcn(stop).encode(header, None);
-    lns.connection.handle_input(lns.now, &datagram).expect("valid");
+    lns.deliver(lns.ns, lns.nr.wrapping_sub(1), Some(Message::StopCcn(stop)));
     lns.wait(Duration::from_secs(30));
     assert_eq!(lns.connection.state(), State::Closed);
     lns.wait(Duration::from_secs(1));

@@ -73,16 +73,7 @@ mod tests {
             avp(3561, 145, &[5, 0, 0, 0]),
             avp(3561, 144, &[1, 2, 0]),
         ];
-        let icrq = Icrq {
-            assigned_session_id: SessionId::new(1).expect("not zero"),
-            call_serial: 7,
-            bearer_type: None,
-            physical_channel: None,
-            calling_number: None,
-            called_number: None,
-            sub_address: None,
-            vendor_avps,
-        };
+        let icrq = Icrq { vendor_avps, ..Icrq::new(SessionId::new(1).expect("not zero"), 7) };
         let kept: Vec<(u32, usize)> =
             from_icrq(&icrq).iter().map(|attribute| (attribute.number, attribute.value.len())).collect();
         assert_eq!(kept, [(1, 11), (130, 8), (144, 3)]);

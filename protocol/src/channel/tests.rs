@@ -14,6 +14,14 @@ fn channel(own_window: u16, peer_window: u16) -> Channel {
     Channel::new(TIMING, own_window, peer_window)
 }
 
+/// Returns a channel that has queued and committed `count` messages.
+fn channel_with_committed(count: u16, peer_window: u16) -> Channel {
+    let mut channel = channel(4, peer_window);
+    queue(&mut channel, count);
+    commit_progress(&mut channel);
+    channel
+}
+
 /// Returns a channel that has received and committed `received` messages.
 fn channel_after_receiving(received: u16) -> Channel {
     let progress = Progress { received, queued: 0, acknowledged: 0 };
@@ -112,9 +120,7 @@ fn s_33_ns_and_nr_wrap() {
 
 #[test]
 fn s_34_nr_for_an_unsent_message_is_ignored() {
-    let mut channel = channel(4, 4);
-    queue(&mut channel, 3);
-    commit_progress(&mut channel);
+    let mut channel = channel_with_committed(3, 4);
     assert_eq!(sent(&mut channel, START), [(0, 0, false)]);
     for nr in [2, 3, 4, 1000] {
         assert!(!channel.acknowledge(START, nr), "{nr}");
@@ -125,9 +131,7 @@ fn s_34_nr_for_an_unsent_message_is_ignored() {
 
 #[test]
 fn s_35_old_nr_is_ignored() {
-    let mut channel = channel(4, 4);
-    queue(&mut channel, 3);
-    commit_progress(&mut channel);
+    let mut channel = channel_with_committed(3, 4);
     sent(&mut channel, START);
     assert!(channel.acknowledge(START, 1));
     sent(&mut channel, START);
@@ -140,9 +144,7 @@ fn s_35_old_nr_is_ignored() {
 
 #[test]
 fn s_38_a_window_of_one_has_one_message_outstanding() {
-    let mut channel = channel(4, 1);
-    queue(&mut channel, 200);
-    commit_progress(&mut channel);
+    let mut channel = channel_with_committed(200, 1);
     for ns in 0..200 {
         assert_eq!(sent(&mut channel, START), [(ns, 0, false)]);
         assert!(channel.acknowledge(START, ns + 1));
@@ -161,9 +163,7 @@ fn s_38_full_send_queue_accepts_only_the_closing_message() {
 
 #[test]
 fn s_40_retransmission_backs_off_and_gives_up_after_31_seconds() {
-    let mut channel = channel(4, 4);
-    queue(&mut channel, 1);
-    commit_progress(&mut channel);
+    let mut channel = channel_with_committed(1, 4);
     assert_eq!(sent(&mut channel, START), [(0, 0, false)]);
     let mut times = Vec::new();
     let end = loop {
@@ -181,9 +181,7 @@ fn s_40_retransmission_backs_off_and_gives_up_after_31_seconds() {
 
 #[test]
 fn an_acknowledgement_resets_the_backoff_and_stops_the_timer() {
-    let mut channel = channel(4, 4);
-    queue(&mut channel, 2);
-    commit_progress(&mut channel);
+    let mut channel = channel_with_committed(2, 4);
     sent(&mut channel, START);
     let late = START + Duration::from_secs(3);
     channel.handle_timeout(START + Duration::from_secs(1)).expect("not the last");
@@ -198,9 +196,7 @@ fn an_acknowledgement_resets_the_backoff_and_stops_the_timer() {
 
 #[test]
 fn timeout_resends_the_oldest_message_and_restarts_slow_start() {
-    let mut channel = channel(4, 8);
-    queue(&mut channel, 8);
-    commit_progress(&mut channel);
+    let mut channel = channel_with_committed(8, 8);
     sent(&mut channel, START);
     assert!(channel.acknowledge(START, 1));
     assert_eq!(sent(&mut channel, START).len(), 2);

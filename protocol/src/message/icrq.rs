@@ -31,6 +31,20 @@ pub struct Icrq {
 }
 
 impl Icrq {
+    /// Creates an ICRQ without optional AVPs.
+    pub fn new(assigned_session_id: SessionId, call_serial: u32) -> Self {
+        Self {
+            assigned_session_id,
+            call_serial,
+            bearer_type: None,
+            physical_channel: None,
+            calling_number: None,
+            called_number: None,
+            sub_address: None,
+            vendor_avps: Vec::new(),
+        }
+    }
+
     pub(super) fn from_attributes(attributes: &mut ValidatedAvps<'_>) -> Result<Self, Fault> {
         Ok(Self {
             assigned_session_id: attributes.required_session_id()?,

@@ -94,16 +94,7 @@ pub(crate) fn session(id: u16) -> SessionId {
 
 pub(crate) fn dial(serial: u32) -> Dial {
     Dial {
-        icrq: Icrq {
-            assigned_session_id: session(1),
-            call_serial: serial,
-            bearer_type: None,
-            physical_channel: None,
-            calling_number: Some(b"4930123456".to_vec()),
-            called_number: None,
-            sub_address: None,
-            vendor_avps: Vec::new(),
-        },
+        icrq: Icrq { calling_number: Some(b"4930123456".to_vec()), ..Icrq::new(session(1), serial) },
         iccn: Iccn { tx_speed: 100_000_000, framing_type: 1, ..Iccn::default() },
         random_vector: None,
     }

@@ -91,14 +91,20 @@ impl ScriptedPeer {
         Self { now, connection, ns: 0, nr: 0 }
     }
 
+    /// An LNS that has sent its SCCRP.
+    pub(crate) fn half_open(settings: Settings) -> Self {
+        let mut lns = Self::lns(settings, &sccrq()).expect("acceptable");
+        lns.drain();
+        lns
+    }
+
     /// An LNS with an open tunnel and no authentication.
     pub(crate) fn open() -> Self {
         Self::open_with(settings_without_secret())
     }
 
     pub(crate) fn open_with(settings: Settings) -> Self {
-        let mut lns = Self::lns(settings, &sccrq()).expect("acceptable");
-        lns.drain();
+        let mut lns = Self::half_open(settings);
         lns.send(None, &Message::Scccn(Scccn { response: None }));
         assert!(lns.events().contains(&Event::Established));
         lns
@@ -136,6 +142,20 @@ impl ScriptedPeer {
     pub(crate) fn send(&mut self, session: Option<u16>, message: &Message) -> Vec<SentMessage> {
         let encoded = message.encode(ControlHeader { tunnel: None, session: None, ns: 0, nr: 0 }, None);
         self.send_body(session, &encoded[header::CONTROL_HEADER_LEN..])
+    }
+
+    /// Sends a message, and asserts that the only reply is a ZLB that acknowledges it.
+    #[track_caller]
+    pub(crate) fn send_expecting_zlb(&mut self, session: Option<u16>, message: &Message) {
+        let sent = self.send(session, message);
+        assert!(only_acknowledged(&sent, self.ns), "{sent:?}");
+    }
+
+    /// Delivers a message, or a ZLB, with tunnel and session ID 0. Nothing is committed or sent.
+    pub(crate) fn deliver(&mut self, ns: u16, nr: u16, message: Option<Message>) {
+        let header = ControlHeader { tunnel: None, session: None, ns, nr };
+        let datagram = message.map_or(header.encode(0).to_vec(), |message| message.encode(header, None));
+        self.connection.handle_input(self.now, &datagram).expect("a valid message");
     }
 
     /// Sends `body` with the next Ns, acknowledging all received messages. Returns the replies.

@@ -29,16 +29,7 @@ fn with_placed_call(listed: u8, tie_breaker: Option<u64>) -> (Peer, Vec<SentMess
     peer.drain();
     peer.send(2, &setup_avps(&[avp(62, [0, listed])]));
     peer.input(&message(OUR_CONNECTION, (1, 2), 20, &[]));
-    let icrq = Icrq {
-        assigned_session_id: PLACED_SESSION,
-        call_serial: 1,
-        bearer_type: None,
-        physical_channel: None,
-        calling_number: None,
-        called_number: None,
-        sub_address: None,
-        vendor_avps: Vec::new(),
-    };
+    let icrq = Icrq::new(PLACED_SESSION, 1);
     let wire = Pseudowire { remote_end_id: b"line".to_vec(), tie_breaker, ..Pseudowire::default() };
     let dial = Dial { icrq, iccn: Iccn::default(), random_vector: None };
     peer.connection.place_pseudowire(NOW, PLACED_SESSION, dial, wire).expect("the tunnel is up");

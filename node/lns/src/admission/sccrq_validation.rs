@@ -292,9 +292,16 @@ mod tests {
 
     /// Builds an SCCRQ with the Assigned Tunnel ID `assigned`.
     pub(super) fn sccrq(assigned: u16, settings: Settings) -> Vec<u8> {
-        let mut lac = Connection::initiate(settings, Duration::ZERO, id(assigned));
+        first_datagram(Connection::initiate(settings, Duration::ZERO, id(assigned)))
+    }
+
+    fn first_datagram(mut lac: Connection) -> Vec<u8> {
         lac.accept(Duration::ZERO, lac.progress());
         lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
+    }
+
+    fn with_secret(secret: &str) -> Settings {
+        Settings { secret: Some(Secret::new(secret)), challenge: Some([7; 16]), ..Settings::default() }
     }
 
     fn allow_any_lac(secret: Option<Secret>) -> impl Fn(&[u8]) -> Option<LacProfile> {
@@ -319,18 +326,24 @@ mod tests {
         }
     }
 
-    fn row(local: u16, candidate: &ValidatedSccrq, from: &str) -> TunnelRow {
+    fn try_row(
+        settings: Settings,
+        local: u16,
+        candidate: &ValidatedSccrq,
+        from: &str,
+    ) -> Result<TunnelRow, SccrqRejection> {
         let address = |text: &str| text.parse().expect("an address");
-        let now = Now::default();
-        first_row(now, Settings::default(), (id(local), LOCAL_V3), candidate, address(from), address(LNS))
-            .expect("acceptable")
+        first_row(Now::default(), settings, (id(local), LOCAL_V3), candidate, address(from), address(LNS))
+    }
+
+    fn row(local: u16, candidate: &ValidatedSccrq, from: &str) -> TunnelRow {
+        try_row(Settings::default(), local, candidate, from).expect("acceptable")
     }
 
     #[test]
     fn the_sccrp_has_the_ecn_capability_only_if_the_sccrq_has_it() {
         let offer = v3::Offer { digest: Some(v3::Algorithm::Sha1), fallback: false };
-        let settings =
-            || Settings { secret: Some(Secret::new("s")), challenge: Some([7; 16]), ..Settings::default() };
+        let settings = || with_secret("s");
         let profile = |name: &[u8]| {
             allow_any_lac(Some(Secret::new("s")))(name).map(|it| LacProfile { allows_v3: true, ..it })
         };
@@ -340,17 +353,14 @@ mod tests {
                 false => Connection::initiate(settings(), Duration::ZERO, id(7)),
             };
             (0..2).filter(|_| offers).for_each(|_| lac.offer_ecn());
-            lac.accept(Duration::ZERO, lac.progress());
-            let sccrq = lac.poll_transmit(Duration::ZERO).expect("an SCCRQ");
+            let sccrq = first_datagram(lac);
             // Length 6, no M bit, attribute 103.
             let count =
                 |message: &[u8]| message.windows(6).filter(|avp| *avp == [0, 6, 0, 0, 0, 103]).count();
             let Ok(InitialMessage::Request(candidate)) = parse_initial_message(&sccrq, id(9), profile) else {
                 panic!("the SCCRQ is valid, and so is its digest");
             };
-            let (from, to) = (LAC.parse().expect("an address"), LNS.parse().expect("an address"));
-            let row = first_row(Now::default(), settings(), (id(9), LOCAL_V3), &candidate, from, to)
-                .expect("acceptable");
+            let row = try_row(settings(), 9, &candidate, LAC).expect("acceptable");
             let stored = row.unacknowledged[0].octets.clone();
             assert_eq!([count(&sccrq), count(&stored)], [usize::from(offers); 2], "version 3: {is_v3}");
         }
@@ -360,10 +370,12 @@ mod tests {
     fn v_07_lac_profile_selects_the_l2tp_version() {
         let offer = |fallback| {
             let offer = v3::Offer { digest: None, fallback };
-            let mut lac =
-                Connection::initiate_v3(Settings::default(), Duration::ZERO, (id(7), LOCAL_V3), offer);
-            lac.accept(Duration::ZERO, lac.progress());
-            lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
+            first_datagram(Connection::initiate_v3(
+                Settings::default(),
+                Duration::ZERO,
+                (id(7), LOCAL_V3),
+                offer,
+            ))
         };
         let version = |datagram: &[u8], (allows_v2, allows_v3)| {
             let profile = |name: &[u8]| {
@@ -386,16 +398,8 @@ mod tests {
     }
 
     fn v3_sccrq(secret: &str, digest: Option<v3::Algorithm>) -> Vec<u8> {
-        let settings =
-            Settings { secret: Some(Secret::new(secret)), challenge: Some([7; 16]), ..Settings::default() };
-        let mut lac = Connection::initiate_v3(
-            settings,
-            Duration::ZERO,
-            (id(7), LOCAL_V3),
-            v3::Offer { digest, fallback: false },
-        );
-        lac.accept(Duration::ZERO, lac.progress());
-        lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
+        let offer = v3::Offer { digest, fallback: false };
+        first_datagram(Connection::initiate_v3(with_secret(secret), Duration::ZERO, (id(7), LOCAL_V3), offer))
     }
 
     #[test]
@@ -455,21 +459,7 @@ mod tests {
 
     #[test]
     fn s_19_challenge_without_a_secret_is_refused_before_storing_state() {
-        let lac = Settings {
-            secret: Some(Secret::new(b"secret")),
-            challenge: Some([7; 16]),
-            ..Settings::default()
-        };
-        let candidate = request(&sccrq(0x1001, lac));
-        let address = |text: &str| text.parse().expect("an address");
-        let refused = first_row(
-            Now::default(),
-            Settings::default(),
-            (id(1), LOCAL_V3),
-            &candidate,
-            address(LAC),
-            address(LNS),
-        );
+        let refused = try_row(Settings::default(), 1, &request(&sccrq(0x1001, with_secret("secret"))), LAC);
         let Err(SccrqRejection::Refused(refusal)) = refused else {
             panic!("{refused:?}");
         };

@@ -369,17 +369,8 @@ impl Tunnel {
 /// Builds a minimal ICRQ and ICCN, for a site or pseudowire call that has no access line to describe.
 pub(super) fn minimal_call(serial: u32) -> Dial {
     Dial {
-        icrq: Icrq {
-            // Set by the connection.
-            assigned_session_id: SessionId::new(1).expect("not zero"),
-            call_serial: serial,
-            bearer_type: None,
-            physical_channel: None,
-            calling_number: None,
-            called_number: None,
-            sub_address: None,
-            vendor_avps: Vec::new(),
-        },
+        // The connection sets the session ID.
+        icrq: Icrq::new(SessionId::new(1).expect("not zero"), serial),
         iccn: Iccn { tx_speed: NOMINAL_SPEED, framing_type: framing::SYNCHRONOUS, ..Iccn::default() },
         random_vector: None,
     }

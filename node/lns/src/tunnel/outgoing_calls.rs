@@ -139,14 +139,10 @@ fn build_occn(ocrq: &Ocrq) -> Occn {
 /// Converts an OCRQ to an ICRQ, from which the session's row is built.
 pub(super) fn as_icrq(ocrq: &Ocrq) -> Icrq {
     Icrq {
-        assigned_session_id: ocrq.assigned_session_id,
-        call_serial: ocrq.call_serial,
         bearer_type: Some(ocrq.bearer_type),
-        physical_channel: None,
-        calling_number: None,
         called_number: Some(ocrq.called_number.clone()),
         sub_address: ocrq.sub_address.clone(),
-        vendor_avps: Vec::new(),
+        ..Icrq::new(ocrq.assigned_session_id, ocrq.call_serial)
     }
 }
 

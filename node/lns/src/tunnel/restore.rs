@@ -47,15 +47,13 @@ impl Tunnel {
         rows::prefetch(params.sessions.iter());
         let mut connection = l2tpv3::restore(now, settings, params);
         connection.report_outgoing_calls();
-        let (purpose, dialling) = match params.row.initiator() {
-            Initiator::Peer => (TunnelPurpose::Access, None),
-            Initiator::Local if ethernet::is_static(params.row) => {
-                (TunnelPurpose::Static, Some(OutboundTunnelState::new(params.row)))
-            }
+        let purpose = match params.row.initiator() {
+            Initiator::Peer => TunnelPurpose::Access,
+            Initiator::Local if ethernet::is_static(params.row) => TunnelPurpose::Static,
             Initiator::Local if params.row.is_v3() && params.row.profile.starts_with(ethernet::PREFIX) => {
-                (TunnelPurpose::Ethernet, Some(OutboundTunnelState::new(params.row)))
+                TunnelPurpose::Ethernet
             }
-            Initiator::Local => (TunnelPurpose::Switching, Some(OutboundTunnelState::new(params.row))),
+            Initiator::Local => TunnelPurpose::Switching,
         };
         let mut tunnel = Self {
             id,
@@ -100,7 +98,7 @@ impl Tunnel {
                 reason: Reason::default(),
             },
             purpose,
-            dialling,
+            dialling: params.row.dialled.then(|| OutboundTunnelState::new(params.row)),
             numbers: None,
             circuits: None,
             stored_rows: None,

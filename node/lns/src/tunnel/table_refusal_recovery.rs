@@ -214,22 +214,12 @@ mod tests {
     use holdfast_cluster::records::TunnelState;
     use holdfast_protocol::Settings;
 
-    use super::super::{RestoreParams, put};
+    use super::super::put;
+    use super::super::tests::{self, NOW, drain, params, session as id};
     use super::*;
 
-    const NOW: Now = Now { monotonic: Duration::from_secs(100), table_ms: 50_000, elapsed_ms: 0 };
-
     fn row(revision: u64) -> TunnelRow {
-        TunnelRow {
-            tunnel_id: 7,
-            peer_tunnel_id: 9,
-            peer_window: 16,
-            state: TunnelState::Established.into(),
-            revision,
-            ns: 1,
-            nr: 1,
-            ..TunnelRow::default()
-        }
+        TunnelRow { revision, ..tests::row(TunnelState::Established) }
     }
 
     fn call(id: u16) -> SessionRow {
@@ -240,22 +230,9 @@ mod tests {
         }
     }
 
-    fn id(id: u16) -> SessionId {
-        SessionId::new(id).expect("not zero")
-    }
-
     /// A tunnel that has proposed the first rows of calls, each in a change of its own.
     fn with_calls(calls: &[u16]) -> Tunnel {
-        let params = RestoreParams {
-            v3: None,
-            row: &row(1),
-            sessions: &[],
-            generation: Generation::new(1),
-            seed: 1.into(),
-            accounting_prefix: 1,
-            max_sessions: 100,
-        };
-        let mut tunnel = Tunnel::restore(NOW, Settings::default(), &params);
+        let mut tunnel = Tunnel::restore(NOW, Settings::default(), &params(&row(1), 100));
         for call in calls {
             tunnel.sessions.insert(id(*call));
             tunnel.changes.push_back(put(self::call(*call), None));
@@ -263,10 +240,6 @@ mod tests {
         }
         drain(&mut tunnel);
         tunnel
-    }
-
-    fn drain(tunnel: &mut Tunnel) -> Vec<Command> {
-        tunnel.take_output().into()
     }
 
     fn refusal(session: u16) -> Option<Refusal> {

@@ -11,9 +11,9 @@ use holdfast_protocol::{SEND_QUEUE_MESSAGES, Settings};
 use super::*;
 use crate::rows::ethernet;
 
-const NOW: Now = Now { monotonic: Duration::from_secs(100), table_ms: 50_000, elapsed_ms: 0 };
+pub(super) const NOW: Now = Now { monotonic: Duration::from_secs(100), table_ms: 50_000, elapsed_ms: 0 };
 
-fn row(state: TunnelState) -> TunnelRow {
+pub(super) fn row(state: TunnelState) -> TunnelRow {
     TunnelRow {
         tunnel_id: 7,
         peer_tunnel_id: 9,
@@ -33,23 +33,19 @@ fn restore_tunnel(row: &TunnelRow) -> Tunnel {
 }
 
 fn restore_with_output(row: &TunnelRow) -> Tunnel {
-    let params = RestoreParams {
-        v3: None,
-        row,
-        sessions: &[],
-        generation: Generation::new(1),
-        seed: 1.into(),
-        accounting_prefix: 1,
-        max_sessions: 65_535,
-    };
-    Tunnel::restore(NOW, Settings::default(), &params)
+    Tunnel::restore(NOW, Settings::default(), &params(row, 65_535))
 }
 
-fn drain(tunnel: &mut Tunnel) -> Vec<Command> {
+pub(super) fn params(row: &TunnelRow, max_sessions: usize) -> RestoreParams<'_> {
+    let (generation, seed) = (Generation::new(1), 1.into());
+    RestoreParams { v3: None, row, sessions: &[], generation, seed, accounting_prefix: 1, max_sessions }
+}
+
+pub(super) fn drain(tunnel: &mut Tunnel) -> Vec<Command> {
     tunnel.take_output().into()
 }
 
-fn session(id: u16) -> SessionId {
+pub(super) fn session(id: u16) -> SessionId {
     SessionId::new(id).expect("not zero")
 }
 
@@ -95,16 +91,7 @@ fn closed_tunnel_past_its_deadline_is_removed_without_retransmitting() {
     over.deadline_ms = NOW.table_ms;
     over.ns = 2;
     over.unacknowledged.push(QueuedMessage { ns: 1, octets: vec![0; 12] });
-    let params = RestoreParams {
-        v3: None,
-        row: &over,
-        sessions: &[],
-        generation: Generation::new(1),
-        seed: 1.into(),
-        accounting_prefix: 1,
-        max_sessions: 1,
-    };
-    let mut tunnel = Tunnel::restore(NOW, Settings::default(), &params);
+    let mut tunnel = Tunnel::restore(NOW, Settings::default(), &params(&over, 1));
     assert!(drain(&mut tunnel).is_empty());
     tunnel.handle_timeout(NOW);
     assert_matches!(drain(&mut tunnel)[..], [Command::ProposeRemoval]);
@@ -164,17 +151,19 @@ fn deliver(tunnel: &mut Tunnel, [ns, nr]: [u16; 2], avps: &[(u8, &[u8])]) -> Vec
 
 const STOP_CCN: [(u8, &[u8]); 3] = [(0, &[0, 4]), (9, &[0, 9]), (1, b"\0\x02\0\0no licence")];
 
+#[derive(Debug)]
+struct AnyNumber;
+
+impl CalledNumberFilter for AnyNumber {
+    fn refusal(&self, _: &[u8]) -> Option<CallRefusal> {
+        None
+    }
+}
+
 #[test]
 fn ppp_starts_when_the_occn_is_sent() {
-    #[derive(Debug)]
-    struct AllowAnyCalledNumber;
-    impl CalledNumberFilter for AllowAnyCalledNumber {
-        fn refusal(&self, _: &[u8]) -> Option<CallRefusal> {
-            None
-        }
-    }
     let mut tunnel = restore_tunnel(&row(TunnelState::Established));
-    tunnel.set_number_policy(Box::new(AllowAnyCalledNumber));
+    tunnel.set_number_policy(Box::new(AnyNumber));
     let mut ocrq: Vec<(u8, &[u8])> = vec![(0, &[0, 7]), (14, &[0, 5]), (21, b"1")];
     ocrq.extend((15..=19).map(|attribute| (attribute, &[0, 0, 0, 1][..])));
     let starts = |commands: Vec<Command>| {

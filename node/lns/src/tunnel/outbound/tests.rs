@@ -3,26 +3,21 @@
 use std::assert_matches;
 use std::time::Duration;
 
-use holdfast_cluster::Generation;
 use holdfast_cluster::commands::session_change::Change;
 use holdfast_protocol::avp::Context;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::message::{Iccn, Icrq, Proxy};
 use holdfast_protocol::{Event, Secret};
 
+use super::super::tests::{NOW, params, session as id};
 use super::super::{CallRefusal, RestoreParams, TunnelCounter};
 use super::idle_and_stall_timeouts::{HALF_OPEN_STALL_TIMEOUT, STALL_TIMEOUT};
 use super::*;
 
-const NOW: Now = Now { monotonic: Duration::from_secs(100), table_ms: 50_000, elapsed_ms: 0 };
 const PASSWORD: &[u8] = b"open sesame";
 
 fn settings(secret: Option<&str>) -> Settings {
     Settings { secret: secret.map(Secret::new), challenge: secret.map(|_| [7; 16]), ..Settings::default() }
-}
-
-fn id(id: u16) -> SessionId {
-    SessionId::new(id).expect("not zero")
 }
 
 fn caller(session: u32) -> Caller {
@@ -30,16 +25,7 @@ fn caller(session: u32) -> Caller {
 }
 
 fn outbound_call(session: u32) -> OutboundCall {
-    let icrq = Icrq {
-        assigned_session_id: id(1),
-        call_serial: session,
-        bearer_type: None,
-        physical_channel: None,
-        calling_number: Some(b"0301234567".to_vec()),
-        called_number: None,
-        sub_address: None,
-        vendor_avps: Vec::new(),
-    };
+    let icrq = Icrq { calling_number: Some(b"0301234567".to_vec()), ..Icrq::new(id(1), session) };
     let mut proxy = Proxy::default();
     proxy.authen_response = Some(PASSWORD.to_vec());
     let dial = Dial { icrq, iccn: Iccn { proxy, ..Iccn::default() }, random_vector: Some([9; 16]) };
@@ -65,8 +51,7 @@ struct TunnelPair {
 impl TunnelPair {
     fn new(secret: Option<&'static str>) -> Self {
         let tunnel = TunnelId::new(7).expect("not zero");
-        let endpoint = SocketAddr::from(([192, 0, 2, 7], 1701));
-        let row = first_row(NOW, settings(secret), tunnel, "next", (None, endpoint), None);
+        let row = first_row(NOW, settings(secret), tunnel, "next", (None, lns_at(1701)), None);
         let row = TunnelRow { revision: 1, ..row };
         Self {
             ours: restore_tunnel(&row, &[], secret),
@@ -79,6 +64,21 @@ impl TunnelPair {
             port: 1701,
             row,
         }
+    }
+
+    /// Returns an established tunnel without a secret, with one connected call.
+    fn with_call() -> Self {
+        let mut pair = Self::new(None);
+        pair.ours.bring(NOW, outbound_call(1));
+        pair.run_until_idle();
+        pair
+    }
+
+    /// Lets the remote LNS clear the first call.
+    fn clear_remotely(&mut self, cdn: Cdn) {
+        self.remote().close_call(NOW.monotonic, id(40), cdn).expect("it is there");
+        self.send_remote_replies(&mut Vec::new());
+        self.run_until_idle();
     }
 
     /// Exchanges messages until both ends are idle. Returns the remote LNS's events.
@@ -155,16 +155,7 @@ impl TunnelPair {
 }
 
 fn restore_tunnel(row: &TunnelRow, sessions: &[std::sync::Arc<SessionRow>], secret: Option<&str>) -> Tunnel {
-    let params = RestoreParams {
-        v3: None,
-        row,
-        sessions,
-        generation: Generation::new(1),
-        seed: 1.into(),
-        accounting_prefix: 1,
-        max_sessions: 2,
-    };
-    Tunnel::restore(NOW, settings(secret), &params)
+    Tunnel::restore(NOW, settings(secret), &RestoreParams { sessions, ..params(row, 2) })
 }
 
 fn lns_at(port: u16) -> SocketAddr {
@@ -248,13 +239,9 @@ fn s_201_proxy_password_is_relayed_hidden_or_not_at_all() {
 
 #[test]
 fn s_202_cdn_of_the_next_lns_is_relayed_to_the_lac() {
-    let mut pair = TunnelPair::new(None);
-    pair.ours.bring(NOW, outbound_call(1));
-    pair.run_until_idle();
+    let mut pair = TunnelPair::with_call();
     let cdn = Cdn::new(ResultCode::with_error(2, 4, "no address left"));
-    pair.remote().close_call(NOW.monotonic, id(40), cdn.clone()).expect("it is there");
-    pair.send_remote_replies(&mut Vec::new());
-    pair.run_until_idle();
+    pair.clear_remotely(cdn.clone());
     let [reason] = &pair.removed[..] else {
         panic!("{:?}", pair.removed);
     };
@@ -282,9 +269,7 @@ fn s_203_queued_calls_fail_when_the_lns_never_answers() {
 
 #[test]
 fn s_204_restore_clears_unanswered_calls_and_keeps_connected_ones() {
-    let mut pair = TunnelPair::new(None);
-    pair.ours.bring(NOW, outbound_call(1));
-    pair.run_until_idle();
+    let pair = TunnelPair::with_call();
     let [waiting, connected] = &pair.rows[..] else {
         panic!("{:?}", pair.rows);
     };
@@ -311,9 +296,7 @@ fn s_204_restore_clears_unanswered_calls_and_keeps_connected_ones() {
 
 #[test]
 fn s_205_outbound_tunnel_refuses_calls_from_the_peer() {
-    let mut pair = TunnelPair::new(None);
-    pair.ours.bring(NOW, outbound_call(1));
-    pair.run_until_idle();
+    let mut pair = TunnelPair::with_call();
     let dial = outbound_call(2).dial;
     pair.remote().place_call(NOW.monotonic, id(41), dial).expect("the tunnel is open");
     pair.send_remote_replies(&mut Vec::new());
@@ -346,13 +329,9 @@ fn s_206_call_cancelled_before_the_tunnel_opens_leaves_no_stored_session() {
 
 #[test]
 fn idle_outbound_tunnel_is_closed_after_a_timeout() {
-    let mut pair = TunnelPair::new(None);
-    pair.ours.bring(NOW, outbound_call(1));
-    pair.run_until_idle();
+    let mut pair = TunnelPair::with_call();
     assert_eq!(pair.ours.idle_until, None);
-    pair.remote().close_call(NOW.monotonic, id(40), Cdn::new(ResultCode::new(3))).expect("it is there");
-    pair.send_remote_replies(&mut Vec::new());
-    pair.run_until_idle();
+    pair.clear_remotely(Cdn::new(ResultCode::new(3)));
     let until = pair.ours.idle_until.expect("the tunnel is idle");
     assert!(pair.ours.poll_timeout() <= Some(until));
     for (monotonic, state) in
@@ -376,21 +355,11 @@ fn site() -> Site {
 #[test]
 fn s_208_tunnel_that_loses_the_tie_break_closes_silently() {
     let tunnel = TunnelId::new(7).expect("not zero");
-    let endpoint = SocketAddr::from(([192, 0, 2, 7], 1701));
     let with = |tie_breaker| Settings { tie_breaker: Some(tie_breaker), ..settings(None) };
-    let row = first_row(NOW, with(5), tunnel, "berlin", (None, endpoint), None);
+    let row = first_row(NOW, with(5), tunnel, "berlin", (None, lns_at(1701)), None);
     assert_eq!(tie_breaker(&row), Some(5), "the tie breaker survives a failover");
     for (theirs, survives) in [(4, false), (6, true)] {
-        let params = RestoreParams {
-            v3: None,
-            row: &TunnelRow { revision: 1, ..row.clone() },
-            sessions: &[],
-            generation: Generation::new(1),
-            seed: 1.into(),
-            accounting_prefix: 1,
-            max_sessions: 2,
-        };
-        let mut ours = Tunnel::restore(NOW, with(5), &params);
+        let mut ours = Tunnel::restore(NOW, with(5), &params(&TunnelRow { revision: 1, ..row.clone() }, 2));
         ours.dial_out(NOW, site(), None);
         ours.take_output();
         let Ok(Message::Sccrq(mut sccrq)) =
@@ -420,14 +389,7 @@ fn s_212_site_to_site_call_is_resumed_after_failover_without_redialling() {
         ns: 3,
         nr: 2,
         unacknowledged: Vec::new(),
-        ..first_row(
-            NOW,
-            settings(None),
-            pair.ours.id(),
-            "berlin",
-            (None, SocketAddr::from(([192, 0, 2, 7], 1701))),
-            None,
-        )
+        ..first_row(NOW, settings(None), pair.ours.id(), "berlin", (None, lns_at(1701)), None)
     };
     let mut restored = restore_tunnel(&tunnel, &[row.into()], None);
     restored.dial_out(NOW, site(), None);
@@ -436,10 +398,7 @@ fn s_212_site_to_site_call_is_resumed_after_failover_without_redialling() {
     let changes = commands.iter().any(|command| matches!(command, Command::Propose(_)));
     assert!(is_first && !changes, "{commands:?}");
     // The remote LNS clears the call, so the tunnel is closed.
-    let call = id(40);
-    pair.remote().close_call(NOW.monotonic, call, Cdn::new(ResultCode::new(3))).expect("it is there");
-    pair.send_remote_replies(&mut Vec::new());
-    pair.run_until_idle();
+    pair.clear_remotely(Cdn::new(ResultCode::new(3)));
     let reason = pair.removed.first().expect("the session is gone");
     assert_eq!(reason.why(), Why::SiteCleared);
     assert_matches!(pair.ours.state(), TunnelState::Closing | TunnelState::Closed);

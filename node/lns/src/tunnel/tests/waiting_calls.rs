@@ -36,16 +36,7 @@ impl Overloaded {
     }
 
     fn call(&mut self, id: u16) {
-        self.receive(&Message::Icrq(Icrq {
-            assigned_session_id: session(id),
-            call_serial: id.into(),
-            bearer_type: None,
-            physical_channel: None,
-            calling_number: None,
-            called_number: None,
-            sub_address: None,
-            vendor_avps: Vec::new(),
-        }));
+        self.receive(&Message::Icrq(Icrq::new(session(id), id.into())));
     }
 
     /// Lets time pass, admits calls, and returns the number of changes.
@@ -122,13 +113,6 @@ fn a_handover_waits_until_the_waiting_calls_are_refused() {
 
 #[test]
 fn a_full_send_queue_is_the_reason_for_a_failed_outgoing_call() {
-    #[derive(Debug)]
-    struct AnyNumber;
-    impl CalledNumberFilter for AnyNumber {
-        fn refusal(&self, _: &[u8]) -> Option<CallRefusal> {
-            None
-        }
-    }
     let mut tunnel = restore_tunnel(&row(TunnelState::Established));
     tunnel.set_number_policy(Box::new(AnyNumber));
     let is_explained = |command: &Command| match command {
