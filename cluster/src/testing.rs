@@ -6,7 +6,8 @@ use std::net::Ipv4Addr;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use crate::commands::{
-    ChangeTunnel, Command, CommandBatch, CreateTunnel, PutSession, Raise, RemoveSession, Take, Tick,
+    ChangeTunnel, Command, CommandBatch, CreateTunnel, PutSession, Raise, RemoveSession, SessionChange, Take,
+    Tick,
 };
 use crate::ids::{Epoch, Generation, NodeId};
 use crate::limits::COMMAND_VERSION;
@@ -16,6 +17,19 @@ use crate::records::{
     TunnelState,
 };
 use crate::table::{ApplyResult, Effect, Refusal, Restore, Table};
+
+/// A SplitMix64 generator. The seed determines the whole run.
+#[derive(Default)]
+pub(crate) struct Random(pub(crate) u64);
+
+impl Random {
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let value = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (value ^ (value >> 31)) % bound
+    }
+}
 
 /// A table under test, with its last log index and the effects of the last command.
 #[derive(Clone)]
@@ -105,6 +119,16 @@ impl TableFixture {
         }
     }
 
+    /// Applies changes of sessions as one command.
+    pub(crate) fn change_sessions(
+        &mut self,
+        tunnel: u16,
+        changes: impl IntoIterator<Item: Into<SessionChange>>,
+    ) -> ApplyResult {
+        let sessions = changes.into_iter().map(Into::into).collect();
+        self.run(ChangeTunnel { sessions, ..self.next_change(tunnel) })
+    }
+
     pub(crate) fn put(&mut self, tunnel: u16, row: SessionRow) -> ApplyResult {
         self.put_replacing(tunnel, row, None)
     }
@@ -120,17 +144,12 @@ impl TableFixture {
             session_id: u32::from(session_id),
             any_user: false,
         });
-        let change = ChangeTunnel {
-            sessions: vec![PutSession { row: Some(row.into()), replaces }.into()],
-            ..self.next_change(tunnel)
-        };
-        self.run(change)
+        self.change_sessions(tunnel, [PutSession { row: Some(row.into()), replaces }])
     }
 
     pub(crate) fn remove(&mut self, tunnel: u16, session: u16) -> ApplyResult {
         let remove = RemoveSession { session_id: u32::from(session), terminate_cause: 1, reason: None };
-        let change = ChangeTunnel { sessions: vec![remove.into()], ..self.next_change(tunnel) };
-        self.run(change)
+        self.change_sessions(tunnel, [remove])
     }
 
     /// Advances the table's replicated clock in steps of one second.

@@ -9,23 +9,7 @@ use crate::failure_timeout_and_lease::Timers;
 use crate::ids::{Epoch, NodeId};
 use crate::reachability::{Reachability, RouteState};
 use crate::table::Ownership;
-
-/// A SplitMix64 generator. The seed determines the whole run.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut word = self.0;
-        word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        word ^ (word >> 31)
-    }
-
-    fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
-    }
-}
+use crate::testing::Random;
 
 /// A node, its clock, and whether its process runs.
 struct Node {
@@ -44,6 +28,7 @@ impl Node {
     }
 }
 
+#[derive(Default)]
 struct SimulatedCluster {
     now: Duration,
     random: Random,
@@ -74,22 +59,7 @@ impl SimulatedCluster {
     fn new(seed: u64, size: u64) -> Self {
         let mut random = Random(seed);
         let nodes = (1..=size).map(|id| (id, node(id, size, &mut random))).collect();
-        let mut world = Self {
-            now: Duration::ZERO,
-            random,
-            nodes,
-            network: BTreeMap::new(),
-            sent: 0,
-            loss_percent: 5,
-            delay_max_ms: 50,
-            partitions: BTreeSet::new(),
-            downs: Vec::new(),
-            applied: 0,
-            declared_dead: 0,
-            reassigned: 0,
-            loses_routes: false,
-            timers: Timers::default(),
-        };
+        let mut world = Self { random, nodes, loss_percent: 5, delay_max_ms: 50, ..Self::default() };
         (1..=size).for_each(|id| world.announce_leader(id, 1, 1));
         world
     }

@@ -80,13 +80,27 @@ fn deliver_message(liveness: &mut Liveness, now: Duration, from: u64, body: Body
 }
 
 fn ack(sequence: u64, leader: u64, lease_ms: u32) -> Body {
-    Body::Ack(ProbeAck {
-        sequence,
-        boot: BOOT,
-        standing: Some(status_with_leader(leader)),
-        lease_ms,
-        other_support_ms: 10_000,
-    })
+    ack_with_status(sequence, status_with_leader(leader), lease_ms)
+}
+
+fn ack_with_status(sequence: u64, status: Standing, lease_ms: u32) -> Body {
+    Body::Ack(ProbeAck { sequence, boot: BOOT, standing: Some(status), lease_ms, other_support_ms: 10_000 })
+}
+
+/// Runs a probe round that nodes 2 and 3 acknowledge with these statuses, and without a lease.
+fn run_round_with(liveness: &mut Liveness, now: u64, statuses: [Standing; 2]) {
+    liveness.handle_timeout(at(now));
+    let sequence = liveness.next_sequence - 1;
+    for (node, status) in (2..).zip(statuses) {
+        deliver_message(liveness, at(now), node, ack_with_status(sequence, status, 0));
+    }
+    drain(liveness);
+}
+
+/// Returns the reassignments that are due, as (old owner, candidates).
+fn due_moves(liveness: &mut Liveness, now: u64) -> Vec<(u64, Vec<u64>)> {
+    let due = liveness.reassign(at(now), &groups(), &[].into());
+    due.iter().map(|due| (due.from.get(), due.alive.iter().map(|node| node.get()).collect())).collect()
 }
 
 /// Runs a probe round every 20 ms from `from` to `to`. The `answering` nodes acknowledge immediately.

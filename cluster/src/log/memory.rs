@@ -5,7 +5,7 @@ use raft::eraftpb::{ConfState, Entry, HardState};
 use super::entry_index::EntryCollector;
 use super::error::LogError;
 use super::{LogSizes, LogStore, Recovery, SnapshotMeta};
-use crate::table::{RestoreError, TableImage};
+use crate::table::{ImageParts, RestoreError, TableImage};
 
 /// An in-memory log. Clone it to simulate the state that a restarted node finds.
 #[derive(Clone, Debug, Default)]
@@ -41,17 +41,6 @@ impl MemoryLog {
     fn position(&self, index: u64) -> usize {
         let first = self.entries.first().map_or(index, |entry| entry.index);
         (index.saturating_sub(first) as usize).min(self.entries.len())
-    }
-
-    fn store_image(&mut self, image: &TableImage) {
-        self.parts.clear();
-        let encoded: Result<(), !> = image.encode(|part| {
-            self.parts.push(part.to_vec());
-            Ok(())
-        });
-        match encoded {
-            Ok(()) => {}
-        }
     }
 }
 
@@ -125,7 +114,7 @@ impl LogStore for MemoryLog {
     }
 
     fn begin_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
-        self.store_image(&image);
+        self.parts = ImageParts::new(&image).collect();
         self.entries.drain(..self.position(meta.index + 1));
         self.finished = Some(meta.index);
         self.snapshot = meta;
@@ -137,7 +126,7 @@ impl LogStore for MemoryLog {
     }
 
     fn install_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
-        self.store_image(&image);
+        self.parts = ImageParts::new(&image).collect();
         self.entries.clear();
         self.hard_state.commit = self.hard_state.commit.max(meta.index);
         self.snapshot = meta;

@@ -33,7 +33,6 @@ enum PendingWrite {
 struct DiskState {
     durable: MemoryLog,
     writes: VecDeque<PendingWrite>,
-    snapshot_entries: usize,
     turn_start: Duration,
     elapsed: Duration,
     sync_time: Duration,
@@ -50,13 +49,8 @@ pub struct SimulatedDisk {
 impl SimulatedDisk {
     /// Creates an empty disk whose log requests a snapshot after `snapshot_entries` entries.
     pub fn new(snapshot_entries: usize) -> Self {
-        let disk = Self::default();
-        {
-            let mut state = disk.lock_state();
-            state.durable = MemoryLog::with_snapshots(snapshot_entries);
-            state.snapshot_entries = snapshot_entries;
-        }
-        disk
+        let durable = MemoryLog::with_snapshots(snapshot_entries);
+        Self { state: Arc::new(Mutex::new(DiskState { durable, ..DiskState::default() })) }
     }
 
     fn lock_state(&self) -> MutexGuard<'_, DiskState> {

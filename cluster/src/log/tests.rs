@@ -30,10 +30,17 @@ fn open(dir: &Path) -> Result<DiskLog, LogError> {
     DiskLog::open_with(dir, options())
 }
 
-fn bootstrapped_log(dir: &Path) -> DiskLog {
-    let mut log = open(dir).expect("opens");
+/// Creates a log with this many synced entries.
+fn open_log(entries: u64) -> (TempDir, DiskLog) {
+    let dir = TempDir::new().expect("a temporary directory");
+    let mut log = open(dir.path()).expect("opens");
     log.bootstrap(1, &members()).expect("bootstraps");
-    log
+    append(&mut log, 1..=entries);
+    (dir, log)
+}
+
+fn closed_log(entries: u64) -> TempDir {
+    open_log(entries).0
 }
 
 pub(super) fn entry(index: u64, term: u64) -> Entry {
@@ -81,9 +88,7 @@ fn flip_bit(path: &Path, offset: u64) {
 
 #[test]
 fn synced_data_survives_reopening() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let mut log = bootstrapped_log(dir.path());
-    append(&mut log, 1..=5);
+    let (dir, mut log) = open_log(5);
     log.set_hard_state(&HardState { term: 1, vote: 1, commit: 4 }).expect("notes");
     log.sync().expect("syncs");
     drop(log);
@@ -98,9 +103,7 @@ fn synced_data_survives_reopening() {
 
 #[test]
 fn overlapping_append_durably_replaces_the_tail() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let mut log = bootstrapped_log(dir.path());
-    append(&mut log, 1..=5);
+    let (dir, mut log) = open_log(5);
     log.append(&[entry(3, 2)]).expect("appends");
     log.sync().expect("syncs");
     assert_eq!(indexes(&log), [1, 2, 3]);
@@ -112,10 +115,7 @@ fn overlapping_append_durably_replaces_the_tail() {
 
 #[test]
 fn log_spans_multiple_segments() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let mut log = bootstrapped_log(dir.path());
-    append(&mut log, 1..=1_000);
-    drop(log);
+    let dir = closed_log(1_000);
     let log = open(dir.path()).expect("opens");
     assert_eq!(indexes(&log).len(), 1_000);
     assert!(segment(dir.path(), 3).exists());
@@ -125,10 +125,7 @@ fn log_spans_multiple_segments() {
 /// and reported.
 #[test]
 fn torn_write_at_any_offset_loses_no_synced_data() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let mut log = bootstrapped_log(dir.path());
-    append(&mut log, 1..=3);
-    drop(log);
+    let dir = closed_log(3);
     // Entry 4's frame is appended to a copy from before that entry, so the sync marker does not cover it.
     let before = copy(dir.path());
     let path = segment(before.path(), 1);
@@ -162,10 +159,7 @@ fn torn_write_at_any_offset_loses_no_synced_data() {
 
 #[test]
 fn torn_write_is_discarded_even_if_a_later_frame_is_intact() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let mut log = bootstrapped_log(dir.path());
-    append(&mut log, 1..=3);
-    drop(log);
+    let dir = closed_log(3);
     let before = copy(dir.path());
     let start = end_of(&segment(before.path(), 1)).next_multiple_of(8);
     let mut log = open(dir.path()).expect("opens");
@@ -192,10 +186,7 @@ fn torn_write_is_discarded_even_if_a_later_frame_is_intact() {
 /// Corrupts each byte of the active segment's synced frames in turn.
 #[test]
 fn flipped_bit_in_synced_data_is_reported_as_corruption() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let mut log = bootstrapped_log(dir.path());
-    append(&mut log, 1..=3);
-    drop(log);
+    let dir = closed_log(3);
     let active = segment(dir.path(), 1);
     for offset in 4096..end_of(&active) {
         flip_bit(&active, offset);
@@ -213,10 +204,7 @@ fn flipped_bit_in_synced_data_is_reported_as_corruption() {
 
 #[test]
 fn corrupt_or_missing_sealed_segment_is_refused() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let mut log = bootstrapped_log(dir.path());
-    append(&mut log, 1..=600);
-    drop(log);
+    let dir = closed_log(600);
     assert!(segment(dir.path(), 3).exists());
     flip_bit(&segment(dir.path(), 1), 9_000);
     assert_matches!(open(dir.path()), Err(LogError::Damaged { .. }));
@@ -238,8 +226,7 @@ fn corrupt_or_missing_sealed_segment_is_refused() {
 
 #[test]
 fn newer_file_version_is_reported() {
-    let dir = TempDir::new().expect("a temporary directory");
-    drop(bootstrapped_log(dir.path()));
+    let dir = closed_log(0);
     let file = fs::OpenOptions::new().write(true).open(segment(dir.path(), 1)).expect("opens");
     file.write_all_at(&7u32.to_le_bytes(), 8).expect("writes");
     let error = open(dir.path()).expect_err("is newer");
@@ -248,8 +235,7 @@ fn newer_file_version_is_reported() {
 
 #[test]
 fn directory_rejects_a_second_process_or_another_node() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let log = bootstrapped_log(dir.path());
+    let (dir, log) = open_log(0);
     match open(dir.path()) {
         Err(LogError::Locked { pid, .. }) => assert_eq!(pid, std::process::id().to_string()),
         other => panic!("{other:?}"),
@@ -286,9 +272,7 @@ pub(super) fn table_at(index: u64) -> Table {
 
 #[test]
 fn snapshot_replaces_the_entries_it_covers() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let mut log = bootstrapped_log(dir.path());
-    append(&mut log, 1..=600);
+    let (dir, mut log) = open_log(600);
     assert!(log.wants_snapshot());
     let meta = SnapshotMeta { index: 590, term: 1, members: members() };
     log.begin_snapshot(meta.clone(), table_at(590).image()).expect("begins");
@@ -313,11 +297,8 @@ fn snapshot_replaces_the_entries_it_covers() {
 
 #[test]
 fn partial_snapshot_is_ignored_and_corrupt_one_refused() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let mut log = bootstrapped_log(dir.path());
-    append(&mut log, 1..=10);
+    let dir = closed_log(10);
     fs::write(dir.path().join("snapshot-00000000000000000009.tmp"), b"half").expect("writes");
-    drop(log);
     let mut log = open(dir.path()).expect("opens");
     assert_eq!(indexes(&log).len(), 10);
     let meta = SnapshotMeta { index: 9, term: 1, members: members() };
@@ -337,9 +318,7 @@ fn partial_snapshot_is_ignored_and_corrupt_one_refused() {
 
 #[test]
 fn a_snapshot_from_the_leader_replaces_everything() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let mut log = bootstrapped_log(dir.path());
-    append(&mut log, 1..=10);
+    let (dir, mut log) = open_log(10);
     let meta = SnapshotMeta { index: 1_000, term: 3, members: members() };
     log.install_snapshot(meta, table_at(1_000).image()).expect("installs");
     assert_eq!((log.last_index(), log.term(1_000)), (1_000, Some(3)));
@@ -352,9 +331,7 @@ fn a_snapshot_from_the_leader_replaces_everything() {
 
 #[test]
 fn entries_after_an_interrupted_snapshot_installation_survive_a_restart() {
-    let directory = TempDir::new().expect("a directory");
-    let mut log = bootstrapped_log(directory.path());
-    append(&mut log, 1..=10);
+    let (directory, mut log) = open_log(10);
     let crashed = copy(directory.path());
     let meta = SnapshotMeta { index: 5, term: 3, members: members() };
     log.install_snapshot(meta, table_at(5).image()).expect("installs");
@@ -375,8 +352,7 @@ fn entries_after_an_interrupted_snapshot_installation_survive_a_restart() {
 /// anything.
 #[test]
 fn synced_entries_survive_a_process_kill() {
-    let dir = TempDir::new().expect("a temporary directory");
-    let mut log = bootstrapped_log(dir.path());
+    let (dir, mut log) = open_log(0);
     for index in 1..=400 {
         log.append(&[entry(index, 1)]).expect("appends");
         if index % 3 == 0 {

@@ -44,8 +44,9 @@ pub enum Found {
     Specific,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
+    #[default]
     Unproven,
     Reachable,
     Lost,
@@ -59,7 +60,7 @@ enum RouteCheckResult {
 }
 
 /// Tracks this node's reachability of one side (the LACs or the core) from periodic route lookups.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Lookout {
     state: State,
     /// Consecutive polls that contradicted the current state.
@@ -72,19 +73,6 @@ pub struct Lookout {
     specific: BTreeSet<IpAddr>,
     /// The destinations that had only the default route while all routers were up.
     plain: BTreeSet<IpAddr>,
-}
-
-impl Default for Lookout {
-    fn default() -> Self {
-        Self {
-            state: State::Unproven,
-            against: 0,
-            unsettled: 0,
-            failed: 0,
-            specific: BTreeSet::new(),
-            plain: BTreeSet::new(),
-        }
-    }
 }
 
 impl Lookout {

@@ -42,6 +42,21 @@ fn create_tunnels(net: &mut TestCluster, owner: u64, tunnels: std::ops::Range<u1
     }
 }
 
+fn transfer_lead_from_1(net: &mut TestCluster, to: u64) {
+    net.node(1).transfer_leadership(NodeId::new(to)).expect("a voter");
+    net.run_until("the other leads", |net| net.leader() == Some(to));
+}
+
+/// Starts nodes 4 and 5, and proposes the joint change that makes them voters and removes another node.
+fn replace_by_4_and_5(net: &mut TestCluster, leader: u64, removed: u64) {
+    net.start(4, &[]);
+    net.start(5, &[]);
+    let [four, five] = [4, 5].map(|id| MemberChange::Voter(NodeId::new(id)));
+    net.node(leader)
+        .propose_members(&[four, five, MemberChange::Remove(NodeId::new(removed))])
+        .expect("leads");
+}
+
 #[test]
 fn lowest_id_is_elected_and_a_follower_gets_its_proposal_result() {
     let mut net = TestCluster::new(1, &[1, 2, 3]);
@@ -54,8 +69,7 @@ fn lowest_id_is_elected_and_a_follower_gets_its_proposal_result() {
 
 #[test]
 fn backlog_of_heartbeat_replies_causes_no_retransmission_storm() {
-    let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.wait_for_leader();
+    let mut net = TestCluster::of_three(1);
     net.kill(3);
     create_tunnels(&mut net, 1, 1..4);
     net.node(1).report_unreachable(NodeId::new(3));
@@ -71,8 +85,7 @@ fn backlog_of_heartbeat_replies_causes_no_retransmission_storm() {
 #[test]
 fn dead_leader_is_replaced_by_the_next_id_without_a_split_vote() {
     for seed in 0..20 {
-        let mut net = TestCluster::new(seed, &[1, 2, 3]);
-        net.wait_for_leader();
+        let mut net = TestCluster::of_three(seed);
         net.run(200 + seed * 7);
         net.kill(1);
         let ms = net.run_until("a leader", |net| net.leader().is_some());
@@ -83,8 +96,7 @@ fn dead_leader_is_replaced_by_the_next_id_without_a_split_vote() {
 
 #[test]
 fn changes_lost_with_the_leader_are_resubmitted_in_order() {
-    let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.wait_for_leader();
+    let mut net = TestCluster::of_three(1);
     create_tunnels(&mut net, 3, 1..2);
     net.kill(1);
     // Some changes are sent to the dead leader, and the last ones are still queued at the election.
@@ -104,10 +116,8 @@ fn changes_lost_with_the_leader_are_resubmitted_in_order() {
 #[test]
 fn follower_with_the_lowest_id_has_the_shortest_election_timeout() {
     for seed in 0..20 {
-        let mut net = TestCluster::new(seed, &[1, 2, 3]);
-        net.wait_for_leader();
-        net.node(1).transfer_leadership(NodeId::new(3)).expect("a voter");
-        net.run_until("the other leads", |net| net.leader() == Some(3));
+        let mut net = TestCluster::of_three(seed);
+        transfer_lead_from_1(&mut net, 3);
         net.run(200 + seed * 7);
         net.kill(3);
         let ms = net.run_until("a leader", |net| net.leader().is_some());
@@ -119,9 +129,7 @@ fn follower_with_the_lowest_id_has_the_shortest_election_timeout() {
 #[test]
 fn cluster_survives_leader_crash_and_old_leader_gets_a_snapshot() {
     for seed in FAULT_SEEDS {
-        let mut net = TestCluster::new(seed, &[1, 2, 3]);
-        (net.lost, net.delay_ms) = (5, 60);
-        net.wait_for_leader();
+        let mut net = TestCluster::of_three_with_faults(seed);
         net.kill(1);
         let leader = net.wait_for_leader();
         assert_ne!(leader, 1);
@@ -163,9 +171,7 @@ fn rows_reach_all_members_by_log_and_snapshot_before_and_after_a_finalization() 
 #[test]
 fn large_snapshot_is_sent_in_chunks() {
     for seed in FAULT_SEEDS {
-        let mut net = TestCluster::new(seed, &[1, 2, 3]);
-        (net.lost, net.delay_ms) = (5, 60);
-        net.wait_for_leader();
+        let mut net = TestCluster::of_three_with_faults(seed);
         net.kill(3);
         create_tunnels(&mut net, 2, 0x0301..0x0302);
         for id in 0x0400..0x0428 {
@@ -191,9 +197,7 @@ fn large_snapshot_is_sent_in_chunks() {
 #[test]
 fn restarted_follower_resumes_from_its_log() {
     for seed in FAULT_SEEDS {
-        let mut net = TestCluster::new(seed, &[1, 2, 3]);
-        (net.lost, net.delay_ms) = (5, 60);
-        net.wait_for_leader();
+        let mut net = TestCluster::of_three_with_faults(seed);
         create_tunnels(&mut net, 2, 0x0301..0x0305);
         for id in 0x0305..0x0310 {
             net.kill(3);
@@ -208,8 +212,7 @@ fn restarted_follower_resumes_from_its_log() {
 
 #[test]
 fn accepted_changes_survive_a_crash_of_all_members() {
-    let mut net = TestCluster::new(7, &[1, 2, 3]);
-    net.wait_for_leader();
+    let mut net = TestCluster::of_three(7);
     create_tunnels(&mut net, 2, 0x0301..0x0310);
     for id in 1..=3 {
         net.kill(id);
@@ -224,8 +227,7 @@ fn accepted_changes_survive_a_crash_of_all_members() {
 
 #[test]
 fn proposal_to_a_dead_leader_times_out_and_the_next_succeeds() {
-    let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.wait_for_leader();
+    let mut net = TestCluster::of_three(1);
     net.kill(1);
     net.node(2).propose(5, take(0..256, 2, 1).into()).expect("room");
     net.wait_for_leader();
@@ -236,8 +238,7 @@ fn proposal_to_a_dead_leader_times_out_and_the_next_succeeds() {
 
 #[test]
 fn late_result_is_still_delivered() {
-    let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.wait_for_leader();
+    let mut net = TestCluster::of_three(1);
     // The round trip takes longer than the batch timeout.
     net.cut.extend([2, 3]);
     net.node(1).propose(5, take(0..256, 1, 1).into()).expect("room");
@@ -249,9 +250,7 @@ fn late_result_is_still_delivered() {
 #[test]
 fn learner_catches_up_and_is_promoted() {
     for seed in FAULT_SEEDS {
-        let mut net = TestCluster::new(seed, &[1, 2, 3]);
-        (net.lost, net.delay_ms) = (5, 60);
-        net.wait_for_leader();
+        let mut net = TestCluster::of_three_with_faults(seed);
         create_tunnels(&mut net, 2, 0x0301..0x0341);
         // Node 4 starts with an empty log and no configured members.
         net.start(4, &[]);
@@ -282,9 +281,7 @@ fn learner_catches_up_and_is_promoted() {
 fn cluster_grows_from_three_to_five_and_shrinks_again() {
     use MemberChange::{Remove, Voter};
     for seed in FAULT_SEEDS {
-        let mut net = TestCluster::new(seed, &[1, 2, 3]);
-        (net.lost, net.delay_ms) = (5, 60);
-        net.wait_for_leader();
+        let mut net = TestCluster::of_three_with_faults(seed);
         create_tunnels(&mut net, 2, 0x0301..0x0310);
         net.start(4, &[]);
         net.start(5, &[]);
@@ -324,16 +321,7 @@ fn joint_membership_change_is_atomic_across_a_leader_crash() {
         let mut net = TestCluster::new(seed, &[1, 2, 3]);
         net.delay_ms = 20;
         net.wait_for_leader();
-        for id in [4, 5] {
-            net.start(id, &[]);
-        }
-        net.node(1)
-            .propose_members(&[
-                MemberChange::Voter(NodeId::new(4)),
-                MemberChange::Voter(NodeId::new(5)),
-                MemberChange::Remove(NodeId::new(2)),
-            ])
-            .expect("leads");
+        replace_by_4_and_5(&mut net, 1, 2);
         // Each seed kills the leader at a different point of the change.
         net.run(seed % 20);
         net.kill(1);
@@ -353,20 +341,10 @@ fn a_leader_that_is_being_removed_steps_down() {
         let mut net = TestCluster::new(seed, &[1, 2, 3]);
         net.delay_ms = 20;
         net.wait_for_leader();
-        net.node(1).transfer_leadership(NodeId::new(2)).expect("a voter");
-        net.run_until("the other leads", |net| net.leader() == Some(2));
+        transfer_lead_from_1(&mut net, 2);
         // A new leader can change the membership only after its term's first entry is committed.
         net.run(100);
-        for id in [4, 5] {
-            net.start(id, &[]);
-        }
-        net.node(2)
-            .propose_members(&[
-                MemberChange::Voter(NodeId::new(4)),
-                MemberChange::Voter(NodeId::new(5)),
-                MemberChange::Remove(NodeId::new(1)),
-            ])
-            .expect("leads");
+        replace_by_4_and_5(&mut net, 2, 1);
         // This can make node 1 the leader while it is being removed.
         let _ = net.node(2).transfer_leadership(NodeId::new(1));
         net.run(3_000);
@@ -380,8 +358,7 @@ fn a_leader_that_is_being_removed_steps_down() {
 #[test]
 fn leadership_transfer_loses_no_proposal() {
     for seed in FAULT_SEEDS {
-        let mut net = TestCluster::new(seed, &[1, 2, 3]);
-        net.wait_for_leader();
+        let mut net = TestCluster::of_three(seed);
         create_tunnels(&mut net, 1, 0x0301..0x0305);
         net.node(1).transfer_leadership(NodeId::new(3)).expect("a voter");
         net.node(1).propose(9, create(0x0306).into()).expect("room");
@@ -397,8 +374,7 @@ fn leadership_transfer_loses_no_proposal() {
 
 #[test]
 fn failed_leadership_transfer_loses_no_proposal_of_a_follower() {
-    let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.wait_for_leader();
+    let mut net = TestCluster::of_three(1);
     create_tunnels(&mut net, 2, 0x0301..0x0302);
     net.kill(3);
     net.node(1).transfer_leadership(NodeId::new(3)).expect("a voter");
@@ -410,12 +386,10 @@ fn failed_leadership_transfer_loses_no_proposal_of_a_follower() {
 #[test]
 fn witness_can_lead_and_transfers_leadership() {
     // For Raft, a witness is an ordinary voter. It just never owns groups.
-    let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.wait_for_leader();
+    let mut net = TestCluster::of_three(1);
     create_tunnels(&mut net, 2, 0x0301..0x0305);
     propose_until_accepted(&mut net, 3, 8, take([], 3, 1));
-    net.node(1).transfer_leadership(NodeId::new(3)).expect("a voter");
-    net.run_until("the witness leads", |net| net.leader() == Some(3));
+    transfer_lead_from_1(&mut net, 3);
     propose_until_accepted(&mut net, 2, 9, create(0x0306));
     let requested = net.node(3).pass_leadership_at_once(&NodeId::each([1, 3]));
     assert_eq!(requested, Some(NodeId::new(2)));
@@ -424,10 +398,8 @@ fn witness_can_lead_and_transfers_leadership() {
 
 #[test]
 fn witness_does_not_transfer_leadership_to_a_lagging_node() {
-    let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.wait_for_leader();
-    net.node(1).transfer_leadership(NodeId::new(3)).expect("a voter");
-    net.run_until("the witness leads", |net| net.leader() == Some(3));
+    let mut net = TestCluster::of_three(1);
+    transfer_lead_from_1(&mut net, 3);
     net.kill(1);
     net.run(1_000);
     assert!(!net.node(3).has_caught_up(NodeId::new(1)), "the node is absent");
@@ -438,8 +410,7 @@ fn witness_does_not_transfer_leadership_to_a_lagging_node() {
 
 #[test]
 fn malformed_messages_are_dropped_and_not_fatal() {
-    let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.wait_for_leader();
+    let mut net = TestCluster::of_three(1);
     net.node(1).receive(b"\xff\xff\xff").expect("not fatal");
     net.node(1).receive(b"").expect("not fatal");
     assert_eq!(net.node(1).messages_dropped(), 2);
@@ -448,8 +419,7 @@ fn malformed_messages_are_dropped_and_not_fatal() {
 
 #[test]
 fn loss_of_acknowledged_entries_is_detected() {
-    let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.wait_for_leader();
+    let mut net = TestCluster::of_three(1);
     create_tunnels(&mut net, 1, 0x0301..0x0305);
     net.run_until("the same table", TestCluster::has_converged);
     net.kill(3);

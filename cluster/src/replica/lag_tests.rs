@@ -29,8 +29,7 @@ fn apply_backlog_stays_bounded_and_causes_no_election() {
 
 #[test]
 fn member_with_an_apply_backlog_still_votes() {
-    let mut net = TestCluster::new(1, &[1, 2, 3]);
-    net.wait_for_leader();
+    let mut net = TestCluster::of_three(1);
     net.overloaded.insert(3);
     for token in 1..=600 {
         net.node(1).propose(token, take([0], 1, token).into()).expect("room");
@@ -44,8 +43,7 @@ fn member_with_an_apply_backlog_still_votes() {
 
 #[test]
 fn read_sees_every_earlier_commit_despite_loss_and_reordering() {
-    let mut net = TestCluster::new(7, &[1, 2, 3]);
-    net.wait_for_leader();
+    let mut net = TestCluster::of_three(7);
     (net.lost, net.delay_ms) = (10, 80);
     let (mut reads, mut stale) = (Vec::new(), 0);
     for ms in 1..=4_000 {

@@ -2,122 +2,13 @@
 //! duplicates and delays messages, and the logs survive restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-
-use raft::eraftpb::{ConfState, Entry, HardState};
 
 use super::{Members, Output, Replica, ReplicaConfig, Transport};
 use crate::ids::NodeId;
-use crate::log::{LogError, LogSizes, LogStore, MemoryLog, Recovery, SnapshotMeta};
-use crate::table::{RestoreError, TableImage};
-
-/// An in-memory log that survives a restart of its node.
-#[derive(Clone, Debug)]
-pub(super) struct SharedLog(Arc<Mutex<PersistedLog>>);
-
-#[derive(Debug)]
-struct PersistedLog {
-    log: MemoryLog,
-    /// Stored because `LogStore` returns it by reference.
-    recovery: Recovery,
-}
-
-/// One process's handle to a [`SharedLog`].
-#[derive(Debug)]
-struct LogHandle {
-    shared: SharedLog,
-    snapshot: SnapshotMeta,
-    recovery: Recovery,
-}
-
-impl SharedLog {
-    fn new(entries_max: usize) -> Self {
-        Self(Arc::new(Mutex::new(PersistedLog {
-            log: MemoryLog::with_snapshots(entries_max),
-            recovery: Recovery::default(),
-        })))
-    }
-
-    fn lock_log(&self) -> MutexGuard<'_, PersistedLog> {
-        self.0.lock().expect("not poisoned")
-    }
-
-    fn open_handle(&self) -> LogHandle {
-        let kept = self.lock_log();
-        LogHandle {
-            shared: self.clone(),
-            snapshot: kept.log.snapshot().clone(),
-            recovery: kept.recovery.clone(),
-        }
-    }
-}
-
-impl LogHandle {
-    fn change<R>(&mut self, change: impl FnOnce(&mut MemoryLog) -> R) -> R {
-        let mut kept = self.shared.lock_log();
-        let result = change(&mut kept.log);
-        self.snapshot = kept.log.snapshot().clone();
-        result
-    }
-}
-
-impl LogStore for LogHandle {
-    fn bootstrap(&mut self, node_id: u64, members: &ConfState) -> Result<(), LogError> {
-        self.change(|log| log.bootstrap(node_id, members))
-    }
-    fn recovery(&self) -> &Recovery {
-        &self.recovery
-    }
-    fn hard_state(&self) -> HardState {
-        self.shared.lock_log().log.hard_state()
-    }
-    fn snapshot(&self) -> &SnapshotMeta {
-        &self.snapshot
-    }
-    fn last_index(&self) -> u64 {
-        self.shared.lock_log().log.last_index()
-    }
-    fn term(&self, index: u64) -> Option<u64> {
-        self.shared.lock_log().log.term(index)
-    }
-    fn entries(&self, low: u64, high: u64, octets_max: u64) -> Result<Vec<Entry>, LogError> {
-        self.shared.lock_log().log.entries(low, high, octets_max)
-    }
-    fn append(&mut self, entries: &[Entry]) -> Result<(), LogError> {
-        self.change(|log| log.append(entries))
-    }
-    fn set_hard_state(&mut self, hard_state: &HardState) -> Result<(), LogError> {
-        self.change(|log| log.set_hard_state(hard_state))
-    }
-    fn sync(&mut self) -> Result<(), LogError> {
-        Ok(())
-    }
-    fn read_snapshot(&self, part: &mut dyn FnMut(&[u8]) -> Result<(), RestoreError>) -> Result<(), LogError> {
-        self.shared.lock_log().log.read_snapshot(part)
-    }
-    fn wants_snapshot(&self) -> bool {
-        self.shared.lock_log().log.wants_snapshot()
-    }
-    fn begin_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
-        self.change(|log| log.begin_snapshot(meta, image))
-    }
-    fn finish_snapshot(&mut self) -> Result<Option<Result<u64, String>>, LogError> {
-        self.change(MemoryLog::finish_snapshot)
-    }
-    fn install_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {
-        self.change(|log| log.install_snapshot(meta, image))
-    }
-    fn maintain(&mut self) -> Result<(), LogError> {
-        Ok(())
-    }
-    fn reserve_in_use(&self) -> bool {
-        false
-    }
-    fn sizes(&self) -> LogSizes {
-        self.shared.lock_log().log.sizes()
-    }
-}
+use crate::log::{LogStore, MemoryLog, SimulatedDisk};
+use crate::testing::Random;
 
 /// The sender, the receiver and the encoded message.
 type SentMessage = (u64, u64, Vec<u8>);
@@ -138,23 +29,11 @@ impl Transport for TestTransport {
     }
 }
 
-/// A SplitMix64 generator. The seed determines the whole run.
-#[derive(Debug)]
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let value = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (value ^ (value >> 31)) % bound
-    }
-}
-
 /// A cluster that runs in virtual time, in steps of 1 ms.
+#[derive(Default)]
 pub(super) struct TestCluster {
     nodes: BTreeMap<u64, Replica>,
-    logs: BTreeMap<u64, SharedLog>,
+    logs: BTreeMap<u64, SimulatedDisk>,
     wire: SendQueue,
     /// Messages in flight, keyed by arrival time.
     arriving: BTreeMap<(u64, u64), SentMessage>,
@@ -188,39 +67,31 @@ pub(super) struct TestCluster {
 
 impl TestCluster {
     pub(super) fn new(seed: u64, members: &[u64]) -> Self {
-        let mut net = Self {
-            nodes: BTreeMap::new(),
-            logs: BTreeMap::new(),
-            wire: SendQueue::default(),
-            arriving: BTreeMap::new(),
-            cut: BTreeSet::new(),
-            overloaded: BTreeSet::new(),
-            random: Random(seed),
-            lost: 0,
-            delay_ms: 1,
-            largest: 0,
-            sent_to: BTreeMap::new(),
-            held_until: BTreeMap::new(),
-            ms: 0,
-            sent: 0,
-            boots: 0,
-            accepted: BTreeSet::new(),
-            unanswered: BTreeSet::new(),
-            replaced: BTreeSet::new(),
-            leaders: BTreeMap::new(),
-            tolerated: None,
-            ended: None,
-        };
+        let mut net = Self { random: Random(seed), delay_ms: 1, ..Self::default() };
         for id in members {
             net.start(*id, members);
         }
         net
     }
 
+    /// Starts nodes 1 to 3, and runs until they have a leader.
+    pub(super) fn of_three(seed: u64) -> Self {
+        let mut net = Self::new(seed, &[1, 2, 3]);
+        net.wait_for_leader();
+        net
+    }
+
+    /// Like [`Self::of_three`], on a network that loses, duplicates and delays messages.
+    pub(super) fn of_three_with_faults(seed: u64) -> Self {
+        let mut net = Self { lost: 5, delay_ms: 60, ..Self::new(seed, &[1, 2, 3]) };
+        net.wait_for_leader();
+        net
+    }
+
     /// Starts a node, reusing its log if it has run before.
     pub(super) fn start(&mut self, id: u64, members: &[u64]) {
         self.boots += 1;
-        let log = self.logs.entry(id).or_insert_with(|| SharedLog::new(30));
+        let log = self.logs.entry(id).or_insert_with(|| SimulatedDisk::new(30));
         let config = ReplicaConfig {
             node_id: NodeId::new(id),
             members: NodeId::each(members.iter().copied()),
@@ -228,7 +99,7 @@ impl TestCluster {
         };
         let wire = self.wire.clone();
         let (replica, _) =
-            Replica::open_with(config, log.open_handle(), TestTransport { from: id, wire }).expect("opens");
+            Replica::open_with(config, log.open(), TestTransport { from: id, wire }).expect("opens");
         self.nodes.insert(id, replica);
     }
 
@@ -240,7 +111,7 @@ impl TestCluster {
     /// Kills a node's process, and returns its log for a recovery.
     pub(super) fn kill_for_recovery(&mut self, id: u64) -> impl LogStore + use<> {
         self.kill(id);
-        self.logs[&id].open_handle()
+        self.logs[&id].open()
     }
 
     /// The messages for a node queue up for this long, and then arrive together.

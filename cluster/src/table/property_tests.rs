@@ -15,7 +15,7 @@ use crate::commands::{
 };
 use crate::ids::NodeId;
 use crate::records::{QueuedMessage, Traffic, TunnelState};
-use crate::testing::{address, connected, create, first_generation, open, take};
+use crate::testing::{address, connected, create, first_generation, open, take, through_snapshot};
 
 /// A random command template. It usually gives a valid command when completed from the table's state.
 #[derive(Clone, Debug)]
@@ -285,11 +285,9 @@ proptest! {
         };
         let mut again = Table::new();
         replay(&mut again, 0, &batches[..cut]);
-        let mut restore = Restore::default();
-        again.image().encode(|part| restore.part(part)).expect("decodes");
+        let mut restored = through_snapshot(&again);
         replay(&mut again, cut, &batches[cut..]);
         prop_assert_eq!(again.digest(), table.digest(), "full replay");
-        let mut restored = restore.finish().expect("whole");
         replay(&mut restored, cut, &batches[cut..]);
         prop_assert_eq!(restored.digest(), table.digest(), "snapshot and tail");
     }

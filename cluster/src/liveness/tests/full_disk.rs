@@ -1,7 +1,5 @@
 //! Tests of failover and leadership transfer when a member's disk is full.
 
-use std::collections::BTreeSet;
-
 use super::*;
 
 /// Runs a probe round every 20 ms with node 1 as leader, while node `full` reports a full disk. Returns the
@@ -9,22 +7,9 @@ use super::*;
 fn run_rounds_with_full_disk(liveness: &mut Liveness, from: u64, to: u64, full: u64) -> Vec<(u64, Vec<u64>)> {
     let mut due = Vec::new();
     for time in (from..to).step_by(20) {
-        liveness.handle_timeout(at(time));
-        let sequence = liveness.next_sequence - 1;
-        for node in [2, 3] {
-            let Body::Ack(mut answer) = ack(sequence, 1, 0) else {
-                unreachable!("expected an ack");
-            };
-            answer.standing = Some(Standing { full: node == full, ..status_with_leader(1) });
-            deliver_message(liveness, at(time), node, Body::Ack(answer));
-        }
-        drain(liveness);
-        let reassigned = liveness.reassign(at(time), &groups(), &BTreeSet::new());
-        due.extend(
-            reassigned
-                .into_iter()
-                .map(|due| (due.from.get(), due.alive.iter().map(|node| node.get()).collect())),
-        );
+        let status = |node| Standing { full: node == full, ..status_with_leader(1) };
+        run_round_with(liveness, time, [2, 3].map(status));
+        due.extend(due_moves(liveness, time));
     }
     due
 }

@@ -14,13 +14,7 @@ fn with_isolation_limit(leader: u64) -> Liveness {
 }
 
 fn ack_at(sequence: u64, leader: u64, lease_ms: u32, applied: u64, horizon: u64) -> Body {
-    Body::Ack(ProbeAck {
-        sequence,
-        boot: BOOT,
-        standing: Some(Standing { applied, horizon, ..status_with_leader(leader) }),
-        lease_ms,
-        other_support_ms: 10_000,
-    })
+    ack_with_status(sequence, Standing { applied, horizon, ..status_with_leader(leader) }, lease_ms)
 }
 
 fn view_with_applied(index: u64, leader: u64) -> View {

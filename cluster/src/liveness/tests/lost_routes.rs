@@ -35,17 +35,7 @@ fn run_round_and_reassign(liveness: &mut Liveness, now: u64, no_route: bool) -> 
 
 /// Runs a probe round in which node 3 reports its reachability.
 fn run_probe_round(liveness: &mut Liveness, now: u64, no_route: bool) {
-    liveness.handle_timeout(at(now));
-    let sequence = liveness.next_sequence - 1;
-    deliver_message(liveness, at(now), 2, ack(sequence, 1, 0));
-    let Body::Ack(of_3) = ack(sequence, 1, 0) else { unreachable!("expected an ack") };
-    deliver_message(
-        liveness,
-        at(now),
-        3,
-        Body::Ack(ProbeAck { standing: Some(status_with_reachability(no_route)), ..of_3 }),
-    );
-    drain(liveness);
+    run_round_with(liveness, now, [status_with_leader(1), status_with_reachability(no_route)]);
 }
 
 #[test]

@@ -15,19 +15,12 @@ fn run_leader_with_health(health: [Health; 3]) -> (Liveness, Vec<(u64, Vec<u64>)
     for time in (0..1_000).step_by(20) {
         let health = if time < 500 { [Well; 3] } else { health };
         liveness.set_health(health[0]);
-        liveness.handle_timeout(at(time));
-        let sequence = liveness.next_sequence - 1;
-        for (node, health) in [(2, health[1]), (3, health[2])] {
-            let Body::Ack(mut answer) = ack(sequence, 1, 0) else {
-                unreachable!("expected an ack");
-            };
-            answer.standing =
-                Some(Standing { health: ReportedHealth::from(health).into(), ..status_with_leader(1) });
-            deliver_message(&mut liveness, at(time), node, Body::Ack(answer));
-        }
-        for step in liveness.reassign(at(time), &groups(), &BTreeSet::new()) {
-            due.push((step.from.get(), step.alive.iter().map(|node| node.get()).collect()));
-        }
+        let status = |health: Health| Standing {
+            health: ReportedHealth::from(health).into(),
+            ..status_with_leader(1)
+        };
+        run_round_with(&mut liveness, time, [health[1], health[2]].map(status));
+        due.extend(due_moves(&mut liveness, time));
     }
     (liveness, due)
 }

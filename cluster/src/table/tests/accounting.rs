@@ -43,8 +43,7 @@ fn start_and_stop_are_queued_once_despite_renegotiation() {
 
 #[test]
 fn new_acct_session_id_queues_a_stop_and_a_start() {
-    let mut bench = TableFixture::with_tunnel(0x0301);
-    assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
+    let mut bench = with_ann_online();
     let mut again = open(1, "ann", address(1));
     again.acct_session_id = "another".to_owned();
     assert!(bench.put(0x0301, again).is_accepted());

@@ -45,8 +45,7 @@ fn session_change_reports_whether_ppp_opened_or_closed() {
 
 #[test]
 fn s_153_address_is_assigned_to_only_one_session() {
-    let mut bench = TableFixture::with_tunnel(0x0301);
-    assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
+    let mut bench = with_ann_online();
     let taken = |by| Refusal::Address {
         session: session(by),
         why: AddressRefusal::Taken { tunnel: tunnel(0x0301), session: session(1) },
@@ -58,8 +57,7 @@ fn s_153_address_is_assigned_to_only_one_session() {
 
 #[test]
 fn address_hold_down_applies_only_to_other_users() {
-    let mut bench = TableFixture::with_tunnel(0x0301);
-    assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
+    let mut bench = with_ann_online();
     assert!(bench.remove(0x0301, 1).is_accepted());
     assert_eq!(
         refusal(bench.put(0x0301, open(2, "bob", address(1)))),
@@ -84,8 +82,7 @@ fn anonymous_sessions_are_not_exempt_from_address_hold_down() {
 
 #[test]
 fn refused_change_rolls_back_its_address_changes() {
-    let mut bench = TableFixture::with_tunnel(0x0301);
-    assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
+    let mut bench = with_ann_online();
     let digest = bench.table.digest();
     let put = |row| PutSession::of(row).into();
     let sessions = vec![
@@ -136,8 +133,7 @@ fn s_153_another_users_session_is_replaced_on_request() {
         assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
         let key = SessionKey { any_user: true, ..SessionKey::new(tunnel(0x0301), session(1)) };
         let put = PutSession { row: Some(open(2, "bob", address(1)).into()), replaces: Some(key) };
-        let change = ChangeTunnel { sessions: vec![put.into()], ..bench.next_change(0x0301) };
-        let result = bench.run(change);
+        let result = bench.change_sessions(0x0301, [put]);
         let holder = if version < 4 { 1 } else { 2 };
         assert_eq!(result.is_accepted(), holder == 2);
         assert_eq!(bench.table.holder(address(1).into()), Some((tunnel(0x0301), session(holder))));
@@ -169,18 +165,12 @@ fn invalid_prefix_is_refused() {
 
 #[test]
 fn refusal_names_the_session_that_caused_it() {
-    let mut bench = TableFixture::with_tunnel(0x0301);
-    assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
-    let mut change = |sessions: Vec<SessionRow>| {
-        let put = |row| PutSession::of(row);
-        let change = ChangeTunnel {
-            sessions: sessions.into_iter().map(put).map(Into::into).collect(),
-            ..bench.next_change(0x0301)
-        };
-        match bench.run(change) {
-            ApplyResult::Refused(refusal) => refusal.session(),
-            ApplyResult::Accepted { .. } => None,
-        }
+    let mut bench = with_ann_online();
+    let mut change = |sessions: Vec<SessionRow>| match bench
+        .change_sessions(0x0301, sessions.into_iter().map(PutSession::of))
+    {
+        ApplyResult::Refused(refusal) => refusal.session(),
+        ApplyResult::Accepted { .. } => None,
     };
     let mut large = connected(3);
     large.calling_number = vec![0; 40_000];

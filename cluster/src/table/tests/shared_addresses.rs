@@ -2,7 +2,7 @@
 
 use super::*;
 
-use crate::commands::{ChangeTunnel, PutSession};
+use crate::commands::PutSession;
 use crate::limits::LINES_PER_ADDRESS_MAX;
 use crate::records::{MultiLine, Prefix};
 use crate::testing::{address, open};
@@ -25,11 +25,9 @@ fn log_in(bench: &mut TableFixture, sessions: &[(u16, Option<MultiLine>)]) -> bo
     let put = |(id, line): &(u16, Option<MultiLine>)| {
         let mut row = open(*id, &format!("user{id}"), address(1));
         row.grant.multi_line = line.clone().map(Box::new);
-        PutSession::of(row).into()
+        PutSession::of(row)
     };
-    bench
-        .run(ChangeTunnel { sessions: sessions.iter().map(put).collect(), ..bench.next_change(TUNNEL) })
-        .is_accepted()
+    bench.change_sessions(TUNNEL, sessions.iter().map(put)).is_accepted()
 }
 
 fn holder(bench: &TableFixture) -> Option<u16> {

@@ -40,8 +40,7 @@ fn snapshot_restores_the_whole_table() {
 
 #[test]
 fn snapshot_is_unaffected_by_later_changes() {
-    let mut bench = TableFixture::with_tunnel(0x0301);
-    assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
+    let mut bench = with_ann_online();
     let (image, digest) = (bench.table.image(), bench.table.digest());
     assert!(bench.remove(0x0301, 1).is_accepted());
     let mut restore = Restore::default();

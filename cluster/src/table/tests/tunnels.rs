@@ -8,9 +8,9 @@ use crate::ids::NodeId;
 use crate::commands::{ChangeTunnel, Command, CreateTunnel, Raise, RemoveTunnel, TunnelUpdate};
 use crate::limits::UNACKNOWLEDGED_MAX;
 use crate::records::{AccountingKind, QueuedMessage, TunnelRow, TunnelState};
-use crate::table::{ApplyResult, Effect, Refusal, Restore, Table};
+use crate::table::{ApplyResult, Effect, Refusal, Table};
 use crate::testing::first_generation;
-use crate::testing::{TableFixture, address, connected, create, open, tunnel_row};
+use crate::testing::{TableFixture, address, connected, create, tunnel_row};
 
 #[test]
 fn creation_in_an_unowned_group_is_refused() {
@@ -145,8 +145,7 @@ fn unacknowledged_messages_are_bounded() {
 
 #[test]
 fn closing_a_tunnel_removes_its_sessions() {
-    let mut bench = TableFixture::with_tunnel(0x0301);
-    assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
+    let mut bench = with_ann_online();
     let change = ChangeTunnel {
         update: close(TunnelState::Closing, 0),
         terminate_cause: 2,
@@ -185,10 +184,7 @@ fn outbound_tunnels_need_table_version_8() {
         ..bench.next_change(0x0301)
     };
     assert!(bench.run(answered).is_accepted());
-    let mut restore = Restore::default();
-    let encoded = bench.table.image().encode(|part| restore.part(part));
-    encoded.expect("decodes");
-    let table = restore.finish().expect("whole");
+    let table = through_snapshot(&bench.table);
     let row = table.tunnel(tunnel(0x0301)).expect("tunnel exists").row();
     assert_eq!((row.peer_tunnel_id, &*row.host_name), (9, &b"next"[..]));
     assert_eq!(table.tunnel(tunnel(0x0302)).map(|found| found.row().state()), Some(TunnelState::HalfOpen));

@@ -7,7 +7,6 @@ use crate::commands::{Command, Raise, Reclaim, RemoveTunnel};
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::NodeId;
 use crate::limits::{COMMAND_VERSION, SHARED_NETWORKS_MAX};
-use crate::table::Restore;
 use crate::testing::create;
 
 #[test]
@@ -62,10 +61,7 @@ fn timer_changes_need_their_table_version_and_survive_a_snapshot() {
     assert!(bench.run(Raise { version: 10 }).is_accepted());
     assert!(bench.run(longer).is_accepted());
     assert!(!bench.run(longer).is_accepted(), "its revision is used");
-    let mut restore = Restore::default();
-    let encoded = bench.table.image().encode(|part| restore.part(part));
-    encoded.expect("the parts of a table");
-    assert_eq!(restore.finish().expect("a whole table").timers(), longer);
+    assert_eq!(through_snapshot(&bench.table).timers(), longer);
 }
 
 #[test]
@@ -83,9 +79,5 @@ fn shared_networks_are_validated_and_survive_a_snapshot() {
     let fill = Command::change_shared_networks((0..=SHARED_NETWORKS_MAX).map(net), [net(1)]);
     assert!(bench.run(fill).is_accepted());
     assert!(!bench.run(add(net(1))).is_accepted());
-    let mut restore = Restore::default();
-    let encoded = bench.table.image().encode(|part| restore.part(part));
-    encoded.expect("the parts of a table");
-    let restored = restore.finish().expect("a whole table");
-    assert_eq!(restored.shared_networks(), bench.table.shared_networks());
+    assert_eq!(through_snapshot(&bench.table).shared_networks(), bench.table.shared_networks());
 }

@@ -16,10 +16,8 @@ fn in_vrf(id: u16, vrf: u16) -> SessionRow {
 
 /// Opens sessions, each given with its VRF, in one command and with the same address.
 fn log_in(bench: &mut TableFixture, sessions: &[(u16, u16)]) -> bool {
-    let put = |&(id, vrf): &(u16, u16)| PutSession::of(in_vrf(id, vrf)).into();
-    bench
-        .run(ChangeTunnel { sessions: sessions.iter().map(put).collect(), ..bench.next_change(TUNNEL) })
-        .is_accepted()
+    let put = |&(id, vrf): &(u16, u16)| PutSession::of(in_vrf(id, vrf));
+    bench.change_sessions(TUNNEL, sessions.iter().map(put)).is_accepted()
 }
 
 #[test]
