@@ -4,8 +4,8 @@
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{POOL, TestCluster};
-use crate::mock_radius::{INTERIM, MockRadius, OFF, ON, ReceivedAccountingRequest, SECRET, START, STOP};
+use crate::fixture::TestCluster;
+use crate::mock_radius::{INTERIM, MockRadius, OFF, ON, ReceivedAccountingRequest, START, STOP};
 use crate::subscriber_traffic::{PingingLac, l2tp_address};
 
 /// The size of an IP packet with an ICMP echo of four payload bytes.
@@ -19,33 +19,23 @@ const CLASS: u8 = 25;
 pub(crate) const TERMINATE_CAUSE: u8 = 49;
 
 pub(crate) fn radius_section(server: &MockRadius) -> String {
-    let (address, access, accounting) = (server.access.ip(), server.access.port(), server.accounting.port());
-    format!(
-        "[[radius]]\naddress = \"{address}\"\nauth_port = {access}\nacct_port = {accounting}\nsecret = \"{SECRET}\"\n\
-         timeout = \"200ms\"\n"
-    )
+    server.section() + "timeout = \"200ms\"\n"
 }
 
 fn start(cluster: &TestCluster) -> (MockRadius, Vec<Process>) {
     let server = MockRadius::start(&cluster.address(0));
-    for node in 1..=3 {
-        cluster.configure(node, &[1, 2, 3], POOL, &radius_section(&server));
-    }
+    cluster.configure_three(&radius_section(&server));
     let daemons = cluster.start_three().into();
     (server, daemons)
 }
 
 pub(crate) fn wait_for_records(
-    cluster: &TestCluster,
     line: &mut PingingLac,
     server: &MockRadius,
     status: u32,
     times: usize,
 ) -> Vec<ReceivedAccountingRequest> {
-    cluster.until("RADIUS receives the records", || {
-        line.poll();
-        server.records(status).len() >= times
-    });
+    line.until("RADIUS receives the records", |_| server.records(status).len() >= times);
     server.records(status)
 }
 
@@ -60,12 +50,12 @@ fn stop_record_sums_the_traffic_of_all_nodes() {
     let cluster = TestCluster::new();
     let (server, _daemons) = start(&cluster);
     let mut line = PingingLac::dial(&cluster, 1, false);
-    let records = wait_for_records(&cluster, &mut line, &server, START, 1);
+    let records = wait_for_records(&mut line, &server, START, 1);
     let start = single_record(&records).clone();
     assert!(start.attributes.contains(&(CLASS, b"gold".to_vec())), "{start:?}");
     let pings = line.ping_evenly(&cluster, &[1, 2, 3]);
     line.hang_up();
-    let records = wait_for_records(&cluster, &mut line, &server, STOP, 1);
+    let records = wait_for_records(&mut line, &server, STOP, 1);
     let stop = single_record(&records);
     assert_eq!(stop.name, start.name);
     assert_eq!(stop.number(INPUT_PACKETS), Some(pings));
@@ -90,8 +80,8 @@ fn s_160_records_survive_a_server_outage_and_a_cluster_restart_in_order() {
     let mut line = PingingLac::dial(&cluster, 1, false);
     let pings = line.ping_evenly(&cluster, &[1, 2, 3]);
     line.hang_up();
-    wait_for_records(&cluster, &mut line, &server, START, 1);
-    line.until_acknowledged(&cluster);
+    wait_for_records(&mut line, &server, START, 1);
+    line.until_acknowledged();
     // A clean stop writes the counters, and the pending records are in the Raft log.
     for daemon in daemons {
         daemon.stop(Signal::SIGTERM);
@@ -99,7 +89,7 @@ fn s_160_records_survive_a_server_outage_and_a_cluster_restart_in_order() {
     assert!(server.records(STOP).is_empty(), "no Stop before the Start");
     server.set_silent(false);
     let _daemons = cluster.start_three();
-    let stops = wait_for_records(&cluster, &mut line, &server, STOP, 1);
+    let stops = wait_for_records(&mut line, &server, STOP, 1);
     let stop = single_record(&stops);
     assert_eq!(stop.number(INPUT_PACKETS), Some(pings));
     single_record(&server.records(START));
@@ -111,16 +101,16 @@ fn failover_right_after_the_start_record_keeps_the_acct_session_id() {
     let (server, mut daemons) = start(&cluster);
     server.set_silent(true);
     let mut line = PingingLac::dial(&cluster, 1, false);
-    wait_for_records(&cluster, &mut line, &server, START, 1);
+    wait_for_records(&mut line, &server, START, 1);
     daemons.remove(0).stop(Signal::SIGKILL);
     cluster.until_all_groups_owned(2, &[2, 3]);
     line.node = l2tp_address(&cluster, 2);
     let before = server.records(START).len();
-    wait_for_records(&cluster, &mut line, &server, START, before + 1);
+    wait_for_records(&mut line, &server, START, before + 1);
     server.set_silent(false);
     line.ping_evenly(&cluster, &[2, 3]);
     line.hang_up();
-    let stops = wait_for_records(&cluster, &mut line, &server, STOP, 1);
+    let stops = wait_for_records(&mut line, &server, STOP, 1);
     let starts = server.records(START);
     assert_eq!(single_record(&starts).name, single_record(&stops).name);
 }
@@ -130,11 +120,11 @@ fn failover_during_an_interim_update_does_not_lower_the_counters() {
     let cluster = TestCluster::new();
     let (server, mut daemons) = start(&cluster);
     let mut line = PingingLac::dial(&cluster, 1, false);
-    wait_for_records(&cluster, &mut line, &server, START, 1);
+    wait_for_records(&mut line, &server, START, 1);
     line.ping_evenly(&cluster, &[1, 2, 3]);
     server.set_silent(true);
     // The first Interim-Update comes 30 to 60 seconds after the Start.
-    let interims = wait_for_records(&cluster, &mut line, &server, INTERIM, 1);
+    let interims = wait_for_records(&mut line, &server, INTERIM, 1);
     let shown = interims[0].octets(INPUT_OCTETS.0, INPUT_OCTETS.1);
     daemons.remove(0).stop(Signal::SIGKILL);
     cluster.until_all_groups_owned(2, &[2, 3]);
@@ -142,7 +132,7 @@ fn failover_during_an_interim_update_does_not_lower_the_counters() {
     server.set_silent(false);
     line.ping_evenly(&cluster, &[2, 3]);
     line.hang_up();
-    let stops = wait_for_records(&cluster, &mut line, &server, STOP, 1);
+    let stops = wait_for_records(&mut line, &server, STOP, 1);
     let stop = single_record(&stops);
     assert!(shown > 0 && stop.octets(INPUT_OCTETS.0, INPUT_OCTETS.1) > shown, "{shown}: {stop:?}");
     single_record(&server.records(START));
@@ -156,17 +146,10 @@ fn cluster_shutdown_sends_stop_records_and_then_accounting_off() {
     let (server, daemons) = start(&cluster);
     let Ok([one, two, three]) = <[Process; 3]>::try_from(daemons) else { panic!("three") };
     let mut line = PingingLac::dial(&cluster, 1, false);
-    wait_for_records(&cluster, &mut line, &server, START, 1);
-    let disconnect = |node: u8| {
-        let file = format!("{node}.toml");
-        let output = cluster.holdfast(&["shutdown", "--disconnect", "--config", &file]);
-        assert!(output.status.success(), "{output:?}");
-    };
+    wait_for_records(&mut line, &server, START, 1);
+    let disconnect = |node| _ = cluster.succeed(node, &["shutdown", "--disconnect"]);
     let until_ended = |line: &mut PingingLac, mut daemon: Process| {
-        cluster.until("it ends", || {
-            line.poll();
-            daemon.status().is_some()
-        });
+        line.until("it ends", |_| daemon.status().is_some());
     };
     disconnect(3);
     until_ended(&mut line, three);
@@ -175,7 +158,7 @@ fn cluster_shutdown_sends_stop_records_and_then_accounting_off() {
     std::thread::scope(|commands| {
         commands.spawn(|| disconnect(1));
         // Node 1 has nothing left to do when the operator reaches node 2.
-        wait_for_records(&cluster, &mut line, &server, STOP, 1);
+        wait_for_records(&mut line, &server, STOP, 1);
         commands.spawn(|| disconnect(2));
         until_ended(&mut line, one);
         until_ended(&mut line, two);
@@ -189,19 +172,16 @@ fn cluster_shutdown_sends_stop_records_and_then_accounting_off() {
 #[test]
 fn shutdown_with_disconnect_fails_until_the_stops_are_delivered() {
     let cluster = crate::members::finalize::standalone();
-    let (server, file) = (MockRadius::start(&cluster.address(0)), cluster.path("1.toml"));
-    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &radius_section(&server)).unwrap();
+    let server = MockRadius::start(&cluster.address(0));
+    cluster.rewrite(1, |file| file + &radius_section(&server));
     let daemon = cluster.start(1);
     let mut line = PingingLac::dial(&cluster, 1, false);
-    wait_for_records(&cluster, &mut line, &server, START, 1);
+    wait_for_records(&mut line, &server, START, 1);
     server.set_silent(true);
-    let disconnect = || cluster.holdfast(&["shutdown", "--disconnect", "--config", "1.toml"]);
+    let disconnect = || cluster.run(1, &["shutdown", "--disconnect"]);
     let failed = std::thread::scope(|scope| {
         let command = scope.spawn(disconnect);
-        cluster.until("the command ends", || {
-            line.poll();
-            command.is_finished()
-        });
+        line.until("the command ends", |_| command.is_finished());
         command.join().unwrap()
     });
     assert_eq!(failed.status.code(), Some(1), "{failed:?}");
@@ -210,7 +190,7 @@ fn shutdown_with_disconnect_fails_until_the_stops_are_delivered() {
 
     server.set_silent(false);
     let _daemon = cluster.start(1);
-    cluster.until("the node runs", || cluster.holdfast(&["status", "--config", "1.toml"]).status.success());
+    cluster.until("the node runs", || cluster.run(1, &["status"]).status.success());
     cluster.until("the command succeeds", || disconnect().status.success());
     assert_eq!(server.status_sequence().last(), Some(&OFF));
 }

@@ -1,21 +1,18 @@
 //! Tests of the attributes by which a RADIUS server matches a session's login, Start and Stop.
 
-use std::fs;
-
 use holdfast_config::radius_attributes::dictionary::Code;
 use holdfast_config::radius_attributes::dictionary::attribute::*;
 use holdfast_host::process::Process;
-use holdfast_lab::caller::{Call, ConnectedLac};
-use holdfast_ppp_client::Client;
+use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;
 
 use crate::accounting::radius_section;
-use crate::coa::CoaClient;
-use crate::fixture::{TestCluster, text};
+use crate::coa::{CoaClient, coa_section};
+use crate::fixture::TestCluster;
 use crate::members::finalize::{run_previous_release, standalone};
 use crate::mock_radius::{MockRadius, ReceivedAccountingRequest, SECRET, START, STOP};
-use crate::test_lac::connect_lac;
+use crate::test_lac::{open_tunnel, place_call_as, until_decided};
 
 /// The attributes from which FreeRADIUS's policies derive Acct-Unique-Session-Id.
 const KEY: [u8; 8] = [
@@ -40,24 +37,20 @@ struct Bed {
 
 impl Bed {
     fn new(node: TestCluster, sections: &str) -> Self {
-        let (radius, file) = (MockRadius::start(&node.address(0)), node.path("1.toml"));
-        fs::write(&file, fs::read_to_string(&file).unwrap() + &radius_section(&radius) + sections).unwrap();
-        let (daemon, mut lac) = (Some(node.start(1)), connect_lac(&node.address(1), 1));
-        lac.until("the tunnel is up", |caller| caller.lac.established);
+        let radius = MockRadius::start(&node.address(0));
+        node.rewrite(1, |file| file + &radius_section(&radius) + sections);
+        let (daemon, lac) = (Some(node.start(1)), open_tunnel(&node, 1, 1));
         Self { lac, calls: 0, daemon, radius, node }
     }
 
     fn place_call(&mut self, user: &str) -> SessionId {
         self.calls += 1;
-        let call = self.lac.place_call(self.calls);
-        self.lac.lac.call(call).client = Client::new(user, self.calls.into());
-        call
+        place_call_as(&mut self.lac, self.calls, user)
     }
 
     /// Waits until the call is up or cleared, and returns whether it is up.
     fn is_accepted(&mut self, call: SessionId) -> bool {
-        let is_decided = |call: &Call| call.over || call.client.is_up();
-        self.lac.until("the login is decided", |caller| is_decided(caller.lac.call(call)));
+        until_decided(&mut self.lac, call);
         !self.lac.lac.call(call).over
     }
 
@@ -106,11 +99,7 @@ fn values(record: &ReceivedAccountingRequest, kinds: &[u8]) -> Vec<String> {
 #[test]
 fn sessions_keep_their_nas_attributes_through_reloads_and_a_restart() {
     let node = standalone();
-    let coa = format!(
-        "[coa]\nlisten = ['{}:3799']\n[[coa_client]]\naddress = '{}'\nsecret = '{SECRET}'\n",
-        node.address(1),
-        node.address(0)
-    );
+    let coa = coa_section(&node, 1);
     let mut bed = Bed::new(node, &format!("{coa}[aaa]\nnas_identifier = 'test'\n"));
     bed.dial("ada");
     bed.record(START, "ada");
@@ -126,7 +115,7 @@ fn sessions_keep_their_nas_attributes_through_reloads_and_a_restart() {
     bed.lac.hang_up(calls[0].get());
     bed.node.until("the session has ended", || {
         bed.lac.step();
-        !text(&bed.node.holdfast(&["sessions", "--config", "1.toml"]).stdout).contains("bob")
+        !bed.node.stdout(1, &["sessions"]).contains("bob")
     });
     bed.restart();
     bed.radius.set_silent(false);

@@ -7,12 +7,12 @@ mod vrfs;
 
 use holdfast_host::process::Process;
 use holdfast_lab::caller::{Call, ConnectedLac};
-use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 
+use crate::coa::coa_section;
 use crate::fixture::TestCluster;
-use crate::mock_radius::{MockRadius, SECRET};
-use crate::test_lac::connect_lac;
+use crate::mock_radius::MockRadius;
+use crate::test_lac::{open_tunnel, place_call_as};
 
 /// Three nodes, and a LAC at each of the first two.
 struct TwoLacFixture {
@@ -28,44 +28,40 @@ type CallRef = (usize, SessionId);
 
 impl TwoLacFixture {
     fn new(policy: &str) -> Self {
-        Self::with_sections(TestCluster::new(), policy, "")
+        Self::start(policy, |_, _| String::new())
     }
 
-    /// In `sections`, `NODE` stands for each node's address.
-    fn with_sections(cluster: TestCluster, policy: &str, sections: &str) -> Self {
+    /// The nodes have these sections, and accept CoA requests.
+    fn with_coa(sections: &str) -> Self {
+        Self::start("replace-same-user", |cluster, node| coa_section(cluster, node) + sections)
+    }
+
+    fn start(policy: &str, sections: impl Fn(&TestCluster, u8) -> String) -> Self {
+        let cluster = TestCluster::new();
         let radius = MockRadius::start(&cluster.address(0));
-        let (address, port) = (radius.access.ip(), radius.access.port());
+        let server = radius.login_section();
         let more = format!(
-            "[ppp]\naddress_conflict = \"{policy}\"\n\
+            "[ppp]\nauth = [\"pap\"]\naddress_conflict = \"{policy}\"\n\
              [aaa]\nlocal = \"first\"\n\
-             [[radius]]\naddress = \"{address}\"\nauth_port = {port}\nacct_port = 0\nsecret = \"{SECRET}\"\n\
+             {server}\
              [[user]]\nname = \"local\"\npassword = \"pw\"\naddress = \"192.0.2.50\"\n\
              [[user]]\nname = \"kim\"\npassword = \"pw\"\nmax_sessions = 1\n\
              [[user]]\nname = \"Kim\"\npassword = \"pw\"\nmax_sessions = 1\n"
         );
         for node in 1..=3 {
-            let file = cluster.path(&format!("{node}.toml"));
-            let text = std::fs::read_to_string(&file).expect("written");
-            let (head, _) = text.split_once("[ppp]").expect("the section");
-            let more = more.replace("[ppp]\n", "[ppp]\nauth = [\"pap\"]\n");
-            let sections = sections.replace("NODE", &cluster.address(node));
-            std::fs::write(file, format!("{head}{more}{sections}")).expect("written");
+            cluster.rewrite(node, |file| {
+                let (head, _) = file.split_once("[ppp]").expect("the section");
+                format!("{head}{more}{}", sections(&cluster, node))
+            });
         }
         let daemons = cluster.start_three();
-        let lacs = [1, 2].map(|node| {
-            let mut caller = connect_lac(&cluster.address(node), node.into());
-            caller.until("the tunnel is up", |caller| caller.lac.established);
-            caller
-        });
+        let lacs = [1, 2].map(|node| open_tunnel(&cluster, node, node.into()));
         Self { lacs, calls: 0, daemons: daemons.map(Some), radius, cluster }
     }
 
     fn place_call(&mut self, lac: usize, user: &str) -> CallRef {
         self.calls += 1;
-        let call = self.lacs[lac].place_call(self.calls);
-        let client = &mut self.lacs[lac].lac.call(call).client;
-        *client = Client::new(user, self.calls.into());
-        (lac, call)
+        (lac, place_call_as(&mut self.lacs[lac], self.calls, user))
     }
 
     fn call(&self, (lac, call): CallRef) -> &Call {
@@ -99,14 +95,10 @@ impl TwoLacFixture {
         self.until("the session ends", |bed| bed.call(line).over);
     }
 
-    fn counter_sum(&self, name: &str) -> u64 {
-        (1..=3).map(|node| self.cluster.counter(node, name)).sum()
-    }
-
     /// Asserts that the session table has rejected no address, which would have made a subscriber log in
     /// again.
     fn assert_no_login_was_repeated(&self) {
-        assert_eq!(self.counter_sum("auth_address_refused_total"), 0, "{}", self.cluster.logs());
+        assert_eq!(self.cluster.counter_sum("auth_address_refused_total"), 0, "{}", self.cluster.logs());
     }
 }
 
@@ -147,7 +139,7 @@ fn user_names_differing_only_in_case_are_the_same_user() {
         let again = bed.dial(0, one);
         assert!(bed.is_up(again), "{one}");
     }
-    assert_eq!(bed.counter_sum("prefix_pool_exhausted_total"), 0);
+    assert_eq!(bed.cluster.counter_sum("prefix_pool_exhausted_total"), 0);
 
     let lines = [bed.dial(0, "kim"), bed.dial(0, "Kim")];
     assert!(lines.iter().all(|line| bed.is_up(*line)), "two local users");
@@ -166,8 +158,8 @@ fn replace_and_refuse_policies_apply_to_prefixes() {
     let mut bed = TwoLacFixture::new("refuse");
     let lines = [(); 2].map(|()| bed.dial(0, "ada+2001:db8:1::/56"));
     assert!(lines.iter().all(|line| bed.is_up(*line)));
-    assert_eq!(bed.counter_sum("prefix_pool_exhausted_total"), 1);
-    assert_eq!(bed.counter_sum("sessions_replaced_total"), 0);
+    assert_eq!(bed.cluster.counter_sum("prefix_pool_exhausted_total"), 1);
+    assert_eq!(bed.cluster.counter_sum("sessions_replaced_total"), 0);
     bed.assert_no_login_was_repeated();
 }
 
@@ -188,8 +180,8 @@ fn concurrent_conflicting_logins_are_retried_at_most_once() {
         ];
         bed.until("both have IPv4", |bed| both.iter().all(|line| bed.is_up(*line)));
     }
-    assert!(bed.counter_sum("auth_address_refused_total") <= 2, "{}", bed.cluster.logs());
+    assert!(bed.cluster.counter_sum("auth_address_refused_total") <= 2, "{}", bed.cluster.logs());
     let logs = bed.cluster.logs();
     assert!(!logs.contains("actor restarted"), "{logs}");
-    assert_eq!(bed.counter_sum("tunnel_rebirths_total"), 0, "{logs}");
+    assert_eq!(bed.cluster.counter_sum("tunnel_rebirths_total"), 0, "{logs}");
 }

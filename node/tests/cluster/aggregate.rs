@@ -6,13 +6,13 @@ use holdfast_api::{AggregateUse, StatusReport};
 use holdfast_lab::caller::ConnectedLac;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{TestCluster, text};
-use crate::test_lac::connect_lac;
+use crate::fixture::TestCluster;
+use crate::test_lac::{log_in, open_tunnel};
 
 const AGGREGATE: &str = "[[aggregate]]\nname = 'carrier'\nrate_up = '64k'\n";
 
 fn upstream(cluster: &TestCluster, node: u8) -> Option<(AggregateUse, bool)> {
-    let output = cluster.holdfast(&["status", "--json", "--config", &format!("{node}.toml")]);
+    let output = cluster.run(node, &["status", "--json"]);
     let status: StatusReport = serde_json::from_slice(&output.stdout).ok()?;
     status.aggregates.first().map(|aggregate| (aggregate.up, aggregate.is_cut_off))
 }
@@ -35,17 +35,12 @@ fn new_aggregate_rate_limit_covers_existing_sessions_on_every_node() {
     let cluster = TestCluster::new();
     let daemons = cluster.start_three();
     // The reports of silent members then expire before those members count as down.
-    (1..=3).for_each(|node| {
-        cluster.edit(node, |file| file.replace("[cluster]\n", "[cluster]\nfailure_timeout = '2s'\n"))
-    });
-    let mut caller = connect_lac(&cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
-    caller.place_call(1);
-    caller.until("the call is online", |caller| caller.lac.first().client.is_up());
-    (1..=3).for_each(|node| cluster.edit(node, |file| format!("{file}{AGGREGATE}")));
+    cluster.edit_three(|file| file.replace("[cluster]\n", "[cluster]\nfailure_timeout = '2s'\n"));
+    let mut caller = open_tunnel(&cluster, 1, 1);
+    log_in(&mut caller, 1);
+    cluster.edit_three(|file| format!("{file}{AGGREGATE}"));
 
-    let shown =
-        |command: &[&str]| text(&cluster.holdfast(&[command, &["--config", "3.toml"]].concat()).stdout);
+    let shown = |command: &[&str]| cluster.stdout(3, command);
     for (command, expected) in [
         (&["status"][..], "per session of weight 1"),
         (&["why", "257"], "The aggregate carrier is full upstream, and limits the session to"),
@@ -63,7 +58,7 @@ fn new_aggregate_rate_limit_covers_existing_sessions_on_every_node() {
     });
     daemons[..2].iter().for_each(|daemon| daemon.signal(Signal::SIGCONT).unwrap());
 
-    (1..=3).for_each(|node| cluster.edit(node, |file| file.replace(AGGREGATE, "")));
+    cluster.edit_three(|file| file.replace(AGGREGATE, ""));
     caller.until("the aggregate is gone", |_| {
         let session = shown(&["session", "257"]);
         session.contains("rate limit") && !session.contains("aggregates")

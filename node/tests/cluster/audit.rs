@@ -32,11 +32,8 @@ fn audit_reads_a_spreadsheets_export_and_exits_with_1_until_all_are_the_same() {
     assert!(audit(&["--csv"]).1.starts_with("user,verdict,causes\r\neve,same,\r\n'=ann,rejected,"));
 
     let stubs = audit(&["--stubs"]).1;
-    cluster.node(1).edit_configuration(|file| file + &stubs).unwrap();
-    assert!(!cluster.holdfast(&["check", "--config", "1.toml"]).status.success());
-    cluster
-        .node(1)
-        .edit_configuration(|file| file.replace("[\"FILL IN\"]", "['permit both ip from any to any']"))
-        .unwrap();
+    cluster.rewrite(1, |file| file + &stubs);
+    assert!(!cluster.run(1, &["check"]).status.success());
+    cluster.rewrite(1, |file| file.replace("[\"FILL IN\"]", "['permit both ip from any to any']"));
     assert_eq!(audit(&["--json"]).0, Some(0));
 }

@@ -10,12 +10,11 @@ use std::process::Output;
 use holdfast_api::SessionInfo;
 use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
-use holdfast_ppp_client::Client;
 use nix::sys::signal::Signal;
 
 use crate::fixture::{POOL, TestCluster, text};
-use crate::mock_radius::{MockRadius, SECRET};
-use crate::test_lac::connect_lac;
+use crate::mock_radius::MockRadius;
+use crate::test_lac::{connect_lac, place_call_as};
 
 /// The LAC has its own pool and aggregate, so that a fallback to the defaults shows.
 const SERVICE: &str = "[[lac]]\nname = 'north'\nhost_name = 'lac-*'\nsecret = 'hunter2'\npool = 'own'\n\
@@ -47,7 +46,7 @@ impl OneNode {
     }
 
     fn edit(&self, old: &str, new: &str) {
-        self.cluster.node(1).edit_configuration(|file| file.replace(old, new)).unwrap();
+        self.cluster.rewrite(1, |file| file.replace(old, new));
     }
 
     fn run(&self, command: &str) -> (bool, String) {
@@ -73,15 +72,11 @@ impl OneNode {
 }
 
 fn service(radius: &MockRadius) -> String {
-    let (address, port) = (radius.access.ip(), radius.access.port());
-    format!(
-        "{SERVICE}[[radius]]\naddress = '{address}'\nauth_port = {port}\nacct_port = 0\nsecret = '{SECRET}'\n"
-    )
+    SERVICE.to_owned() + &radius.login_section()
 }
 
 fn dial(cluster: &TestCluster, caller: &mut ConnectedLac, call: u16, user: &str) -> Option<SessionInfo> {
-    let (id, mut found) = (caller.place_call(call), None);
-    caller.lac.call(id).client = Client::new(user, call.into());
+    let (id, mut found) = (place_call_as(caller, call, user), None);
     caller.until("the call is online or cleared", |caller| {
         found = caller.lac.call(id).client.is_up().then(|| session(cluster, user)).flatten();
         found.is_some() || caller.lac.call(id).over
@@ -95,8 +90,7 @@ fn session(cluster: &TestCluster, user: &str) -> Option<SessionInfo> {
 
 /// Runs a command for node 1, and returns whether it has succeeded, and all its output.
 fn run(cluster: &TestCluster, command: &str) -> (bool, String) {
-    let Output { status, stdout, stderr } =
-        cluster.holdfast(&Vec::from_iter(command.split(' ').chain(["--config", "1.toml"])));
+    let Output { status, stdout, stderr } = cluster.run(1, &Vec::from_iter(command.split(' ')));
     (status.success(), text(&stdout) + &text(&stderr))
 }
 

@@ -60,8 +60,7 @@ impl CoaClient {
     fn answer(&self, cluster: &TestCluster, line: &mut PingingLac, node: u8) -> Vec<u8> {
         let mut buffer = [0; 4096];
         let mut answer = Vec::new();
-        cluster.until("a reply arrives", || {
-            line.poll();
+        line.until("a reply arrives", |_| {
             if let Ok((length, from)) = self.socket.recv_from(&mut buffer) {
                 assert_eq!(from.to_string(), format!("{}:3799", cluster.address(node)));
                 answer = buffer[..length].to_vec();
@@ -89,22 +88,17 @@ impl CoaClient {
     }
 }
 
+/// Returns the sections with which a node accepts the requests of a [`CoaClient`].
+pub(crate) fn coa_section(cluster: &TestCluster, node: u8) -> String {
+    let (own, client) = (cluster.address(node), cluster.address(0));
+    format!("[coa]\nlisten = ['{own}:3799']\n[[coa_client]]\naddress = '{client}'\nsecret = '{SECRET}'\n")
+}
+
 /// Starts three nodes, and a RADIUS server whose address may send CoA requests.
 fn start(cluster: &TestCluster) -> (MockRadius, Vec<Process>) {
     let server = MockRadius::start(&cluster.address(0));
-    let radius = format!(
-        "[[radius]]\naddress = \"{}\"\nauth_port = {}\nacct_port = {}\nsecret = \"{SECRET}\"\n",
-        server.access.ip(),
-        server.access.port(),
-        server.accounting.port()
-    );
     for node in 1..=3 {
-        let coa = format!(
-            "[coa]\nlisten = [\"{}:3799\"]\n[[coa_client]]\naddress = \"{}\"\nsecret = \"{SECRET}\"\n",
-            cluster.address(node),
-            cluster.address(0)
-        );
-        cluster.configure(node, &[1, 2, 3], POOL, &format!("{radius}{coa}"));
+        cluster.configure(node, &[1, 2, 3], POOL, &(server.section() + &coa_section(cluster, node)));
     }
     let daemons = cluster.start_three().into();
     (server, daemons)
@@ -123,10 +117,7 @@ fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
             b.text(attribute::CLASS, class).u32(attribute::SESSION_TIMEOUT, 3600);
         }
     };
-    cluster.until("RADIUS receives the Start", || {
-        line.poll();
-        !server.records(START).is_empty()
-    });
+    line.until("RADIUS receives the Start", |_| !server.records(START).is_empty());
 
     // Node 1 owns the session, but every node has a copy of its record and can accept the request.
     let done = client.ask(&cluster, &mut line, 2, Code::COA_REQUEST, change("silver"));
@@ -177,10 +168,7 @@ fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
     let end = |b: &mut Builder| _ = b.text(attribute::USER_NAME, USER);
     let done = client.ask(&cluster, &mut line, 3, Code::DISCONNECT_REQUEST, end);
     assert_eq!(done, (Code::DISCONNECT_ACK, None), "{}", cluster.logs());
-    cluster.until("RADIUS receives the Stop", || {
-        line.poll();
-        !server.records(STOP).is_empty()
-    });
+    line.until("RADIUS receives the Stop", |_| !server.records(STOP).is_empty());
     let stop = &server.records(STOP)[0];
     assert_eq!(stop.number(attribute::ACCT_TERMINATE_CAUSE), Some(6));
     let classes = stop.attributes.iter().filter(|(kind, _)| *kind == attribute::CLASS);
@@ -202,7 +190,7 @@ fn a_resellers_server_reaches_only_its_own_sessions() {
     cluster.configure(1, &[1], POOL, &sections);
     let _daemon = cluster.start(1);
     let (mut line, mut client) = (PingingLac::dial(&cluster, 1, false), CoaClient::new(&cluster));
-    crate::accounting::wait_for_records(&cluster, &mut line, &server, START, 1);
+    crate::accounting::wait_for_records(&mut line, &server, START, 1);
     let end = |b: &mut Builder| _ = b.text(attribute::USER_NAME, USER);
     let refused = client.ask(&cluster, &mut line, 1, Code::DISCONNECT_REQUEST, end);
     assert_eq!(refused, (Code::DISCONNECT_NAK, Some(503)));
@@ -246,12 +234,11 @@ fn end_by_server(cluster: &TestCluster, line: &mut PingingLac) {
 }
 
 fn end_by_operator(cluster: &TestCluster, _: &mut PingingLac) {
-    let list = || text(&cluster.holdfast(&["sessions", "--json", "--config", "2.toml"]).stdout);
+    let list = || cluster.stdout(2, &["sessions", "--json"]);
     cluster.until("node 2 lists the session", || list().contains("session_id"));
     let sessions: Value = serde_json::from_str(&list()).expect("JSON");
     let id = format!("{}/{}", sessions[0]["tunnel_id"], sessions[0]["session_id"]);
-    let done = cluster.holdfast(&["disconnect", &id, "--config", "3.toml"]);
-    assert!(done.status.success(), "{}", text(&done.stderr));
+    cluster.succeed(3, &["disconnect", &id]);
 }
 
 /// The subscriber ignores the termination, which therefore takes time, and the owner is killed meanwhile.
@@ -267,8 +254,7 @@ fn acknowledged_disconnect_completes_after_the_owner_is_killed() {
         daemons.remove(0).stop(Signal::SIGKILL);
         line.node = l2tp_address(&cluster, 3);
         line.drops_ppp = false;
-        cluster.until("the call is cleared and RADIUS receives the Stop", || {
-            line.poll();
+        line.until("the call is cleared and RADIUS receives the Stop", |line| {
             let names: BTreeSet<_> = server.records(STOP).into_iter().map(|stop| stop.name).collect();
             line.is_cleared() && names.len() == usize::from(owner)
         });
@@ -292,24 +278,15 @@ fn request_without_a_quorum_is_answered_only_on_retransmission() {
         b.text(attribute::USER_NAME, USER).u32(attribute::SESSION_TIMEOUT, 1);
     });
     crate::fixture::stop_all(daemons.split_off(1), Signal::SIGKILL);
-    cluster.until("the node has noticed", || {
-        line.poll();
-        cluster.counter(1, "ride_throughs_total") > 0
-    });
+    line.until("the node has noticed", |_| cluster.counter(1, "ride_throughs_total") > 0);
     client.send(&cluster, 1, &request);
-    cluster.until("the node gives up", || {
-        line.poll();
-        cluster.counter(1, "coa_unanswered_total") == 1
-    });
+    line.until("the node gives up", |_| cluster.counter(1, "coa_unanswered_total") == 1);
     assert!(client.socket.recv_from(&mut [0; 4096]).is_err(), "{}", cluster.logs());
     daemons.push(cluster.start(2));
     cluster.until_all_groups_owned(1, &[1, 2]);
     client.send(&cluster, 1, &request);
     assert_eq!(client.answer(&cluster, &mut line, 1)[0], Code::COA_ACK.0, "{}", cluster.logs());
-    cluster.until("the timeout ends the session", || {
-        line.poll();
-        !server.records(STOP).is_empty()
-    });
+    line.until("the timeout ends the session", |_| !server.records(STOP).is_empty());
 }
 
 #[test]
@@ -326,6 +303,6 @@ fn the_next_owner_ends_a_session_at_its_expiry_date() {
     assert_eq!(reply, (Code::COA_ACK, None));
     daemons.remove(0).stop(Signal::SIGKILL);
     line.node = l2tp_address(&cluster, 2);
-    let stops = crate::accounting::wait_for_records(&cluster, &mut line, &server, STOP, 1);
+    let stops = crate::accounting::wait_for_records(&mut line, &server, STOP, 1);
     assert_eq!(stops[0].number(attribute::ACCT_TERMINATE_CAUSE), Some(SESSION_TIMEOUT));
 }

@@ -83,9 +83,7 @@ impl TestCluster {
         args.extend(members.iter().map(String::as_str));
         let init = cluster.holdfast(&args);
         assert!(init.status.success(), "{}", text(&init.stderr));
-        for node in 1..=3 {
-            cluster.configure(node, &[1, 2, 3], POOL, "");
-        }
+        cluster.configure_three("");
         cluster
     }
 
@@ -127,6 +125,11 @@ impl TestCluster {
         holdfast_lab::node_config::write(&self.node(node).config_file(), &text).expect("written");
     }
 
+    /// Like [`Self::configure`], for all nodes of a cluster of three with the usual pool.
+    pub(crate) fn configure_three(&self, more: &str) {
+        (1..=3).for_each(|node| self.configure(node, &[1, 2, 3], POOL, more));
+    }
+
     /// Returns the `[[user]]` sections that all nodes have.
     pub(crate) fn users(&self) -> String {
         users()
@@ -135,6 +138,25 @@ impl TestCluster {
     /// Edits a node's configuration file and reloads it.
     pub(crate) fn edit(&self, node: u8, change: impl Fn(&str) -> String) {
         self.node(node).reload(|text| change(&text)).expect("the reload succeeds");
+    }
+
+    /// Like [`Self::edit`], for nodes 1 to 3 in turn.
+    pub(crate) fn edit_three(&self, change: impl Fn(&str) -> String) {
+        (1..=3).for_each(|node| self.edit(node, &change));
+    }
+
+    /// Edits a node's configuration file without a reload.
+    pub(crate) fn rewrite(&self, node: u8, change: impl FnOnce(String) -> String) {
+        self.node(node).edit_configuration(change).expect("written");
+    }
+
+    /// Removes `[cluster]` and the members from a node's configuration file.
+    pub(crate) fn make_standalone(&self, node: u8) {
+        self.rewrite(node, |mut file| {
+            let [start, end] = ["\n[cluster]", "\n[[pool]]"].map(|name| file.find(name).expect("a section"));
+            file.replace_range(start..end, "");
+            file
+        });
     }
 
     pub(crate) fn command(&self, args: &[&str]) -> Command {
@@ -147,24 +169,58 @@ impl TestCluster {
         holdfast_host::command::output(&mut self.command(args)).expect("the program runs")
     }
 
+    /// Prepares a command with a node's configuration file.
+    pub(crate) fn command_on(&self, node: u8, args: &[&str]) -> Command {
+        self.command(&[args, &["--config", &format!("{node}.toml")]].concat())
+    }
+
+    /// Runs a command with a node's configuration file.
+    pub(crate) fn run(&self, node: u8, args: &[&str]) -> Output {
+        holdfast_host::command::output(&mut self.command_on(node, args)).expect("the program runs")
+    }
+
+    /// Like [`Self::run`], and returns the standard output.
+    pub(crate) fn stdout(&self, node: u8, args: &[&str]) -> String {
+        text(&self.run(node, args).stdout)
+    }
+
+    /// Like [`Self::run`], and returns the standard output and then the errors.
+    pub(crate) fn printed(&self, node: u8, args: &[&str]) -> String {
+        let output = self.run(node, args);
+        text(&output.stdout) + &text(&output.stderr)
+    }
+
+    /// Like [`Self::stdout`], for a command that must succeed.
+    #[track_caller]
+    pub(crate) fn succeed(&self, node: u8, args: &[&str]) -> String {
+        let output = self.run(node, args);
+        assert!(output.status.success(), "{args:?}: {output:?}");
+        text(&output.stdout)
+    }
+
+    /// Runs a command with `--json`. Returns its output, or null if the node does not answer.
+    pub(crate) fn json(&self, node: u8, args: &[&str]) -> Value {
+        serde_json::from_slice(&self.run(node, &[args, &["--json"]].concat()).stdout).unwrap_or_default()
+    }
+
     /// Runs a `holdfast cluster` subcommand on a node.
     pub(crate) fn cluster(&self, node: u8, order: &[&str]) -> Output {
-        let file = format!("{node}.toml");
-        let mut args = vec!["cluster"];
-        args.extend(order);
-        args.extend(["--config", &file]);
-        self.holdfast(&args)
+        self.run(node, &[&["cluster"], order].concat())
     }
 
     /// Returns a node's cluster status, or null if the node does not answer.
     pub(crate) fn status(&self, node: u8) -> Value {
-        let output = self.cluster(node, &["status", "--json"]);
-        serde_json::from_slice(&output.stdout).unwrap_or_default()
+        self.json(node, &["cluster", "status"])
     }
 
     /// Returns the value of a node's counter, or 0 if the node does not answer.
     pub(crate) fn counter(&self, node: u8, name: &str) -> u64 {
         self.status_value(node, "counters", name, "value")
+    }
+
+    /// Returns the sum of a counter over nodes 1 to 3.
+    pub(crate) fn counter_sum(&self, name: &str) -> u64 {
+        (1..=3).map(|node| self.counter(node, name)).sum()
     }
 
     /// How often a node has hit a limit; 0 while it does not answer.
@@ -175,7 +231,7 @@ impl TestCluster {
     /// Counts the signs, in a node's counters and log, of a stall of 200 ms or more. A node may drop PPP
     /// frames then, for example because its lease (the leader's permission to serve its tunnels) has expired.
     pub(crate) fn stalls(&self, node: u8) -> u64 {
-        let status = self.counters(node);
+        let status = self.json(node, &["status", "--counters"]);
         let rows = status["counters"].as_array().into_iter().flatten();
         let signs = rows.filter(|row| {
             let names = ["shard_stalls_total", "setup_stale_total", "groups_taken_total"];
@@ -185,14 +241,8 @@ impl TestCluster {
         signs.filter_map(|row| row["value"].as_u64()).sum::<u64>() + silences as u64
     }
 
-    fn counters(&self, node: u8) -> Value {
-        let file = format!("{node}.toml");
-        let output = self.holdfast(&["status", "--counters", "--json", "--config", &file]);
-        serde_json::from_slice(&output.stdout).unwrap_or_default()
-    }
-
     fn status_value(&self, node: u8, table: &str, name: &str, key: &str) -> u64 {
-        let status = self.counters(node);
+        let status = self.json(node, &["status", "--counters"]);
         let rows = status[table].as_array();
         let row = rows.and_then(|rows| rows.iter().find(|row| row["name"] == name));
         row.and_then(|row| row[key].as_u64()).unwrap_or(0)
@@ -200,7 +250,7 @@ impl TestCluster {
 
     pub(crate) fn start(&self, node: u8) -> Process {
         let log = File::create(self.path(&format!("{node}.log"))).expect("a log");
-        let mut command = self.command(&["run", "--config", &format!("{node}.toml")]);
+        let mut command = self.command_on(node, &["run"]);
         command.env("HOLDFAST_FAULT_INJECTION", "1");
         let mut start =
             || Process::start(command.stdout(Stdio::null()).stderr(log.try_clone().expect("a log")));
@@ -208,6 +258,19 @@ impl TestCluster {
             Some(host) => host.enter(start).expect("the namespace exists"),
             None => start(),
         }
+    }
+
+    /// Starts node 4 as a standalone node that has only these sections, and waits until it answers.
+    pub(crate) fn start_outsider(&self, name: &str, sections: &str) -> Process {
+        let (dir, address) = (self.dir.path().display(), self.address(4));
+        let config = format!(
+            "[node]\nname = \"{name}\"\ndata_dir = \"{dir}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
+             [tun]\nenabled = \"never\"\n[api]\nsocket = \"{dir}/4.sock\"\n{sections}"
+        );
+        holdfast_lab::node_config::write(&self.path("4.toml"), &config).expect("written");
+        let daemon = self.start(4);
+        self.until("node 4 runs", || !self.json(4, &["sessions"]).is_null());
+        daemon
     }
 
     /// Injects a fault that makes a node treat a used address as free.

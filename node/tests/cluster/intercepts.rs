@@ -22,7 +22,7 @@ impl Device {
             "{more}[[mediation]]\nname = 'md'\naddress = '{}'\nheader = 'juniper'\n",
             socket.local_addr().unwrap()
         );
-        (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &section));
+        cluster.configure_three(&section);
         Self(socket)
     }
 
@@ -79,7 +79,7 @@ fn order_by_address_follows_its_holder_through_all_nodes_a_failover_and_a_redial
     assert_eq!(device.until_copied(&cluster, &mut line, &[2, 3]), sessions);
     assert!(intercept(&cluster, 3, "list")[0].problems[0].contains("node 1 is missing"));
     line.hang_up();
-    line.until_acknowledged(&cluster);
+    line.until_acknowledged();
     let mut line = PingingLac::dial(&cluster, 3, false);
     assert!(device.until_copied(&cluster, &mut line, &[2, 3]).is_disjoint(&sessions));
 

@@ -15,7 +15,7 @@ use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use serde_json::{Value, json};
 
-use crate::coa::CoaClient;
+use crate::coa::{CoaClient, coa_section};
 use crate::fixture::{POOL, TestCluster};
 use crate::mock_radius::{MockRadius, SECRET, START};
 use crate::test_lac::connect_lac;
@@ -50,15 +50,9 @@ impl Bed {
     /// Without its third member, the cluster stays at the table version of the previous release.
     fn start(is_complete: bool) -> Self {
         let cluster = TestCluster::new();
-        let (host, radius) = (cluster.address(0), MockRadius::start(&cluster.address(0)));
+        let radius = MockRadius::start(&cluster.address(0));
         for node in 1..=3 {
-            let more = format!(
-                "[[radius]]\naddress = {host:?}\nauth_port = {}\nacct_port = {}\nsecret = {SECRET:?}\n\
-                 [coa]\nlisten = [\"{}:3799\"]\n[[coa_client]]\naddress = {host:?}\nsecret = {SECRET:?}{SECTIONS}",
-                radius.access.port(),
-                radius.accounting.port(),
-                cluster.address(node)
-            );
+            let more = radius.section() + &coa_section(&cluster, node) + SECTIONS;
             cluster.configure(node, &[1, 2, 3], POOL, &more);
         }
         let daemons =

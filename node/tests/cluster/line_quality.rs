@@ -11,8 +11,8 @@ use holdfast_lab::caller::ConnectedLac;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::fixture::{POOL, TestCluster, others, text};
-use crate::test_lac::connect_lac;
+use crate::fixture::{POOL, TestCluster, others};
+use crate::test_lac::{connect_lac, log_in};
 
 const ECHO_REQUEST: [u8; 5] = [0xff, 3, 0xc0, 0x21, 9];
 const DELAY: Duration = Duration::from_millis(150);
@@ -40,13 +40,8 @@ fn dial(
         None => Some(Duration::ZERO),
     });
     caller.until("the tunnel is up", |caller| caller.lac.established);
-    (1..=calls).for_each(|call| place(&mut caller, call));
+    (1..=calls).for_each(|call| _ = log_in(&mut caller, call));
     (caller, probes)
-}
-
-fn place(caller: &mut ConnectedLac, call: u16) {
-    let id = caller.place_call(call);
-    caller.until("the call is online", |caller| caller.lac.call(id).client.is_up());
 }
 
 /// Runs the LAC until a call has received `more` further probes from a node.
@@ -65,14 +60,12 @@ fn wait_for_probes(
 
 /// Runs a command while the LAC keeps running, so that echo replies are not delayed.
 fn run_command(cluster: &TestCluster, caller: &mut ConnectedLac, node: u8, command: &str) -> String {
-    let file = format!("{node}.toml");
-    let args: Vec<&str> = command.split(' ').chain(["--config", &file]).collect();
-    let output = std::thread::scope(|scope| {
-        let thread = scope.spawn(|| cluster.holdfast(&args));
+    let args = Vec::from_iter(command.split(' '));
+    std::thread::scope(|scope| {
+        let thread = scope.spawn(|| cluster.printed(node, &args));
         caller.until("the command ends", |_| thread.is_finished());
         thread.join().unwrap()
-    });
-    text(&[output.stdout, output.stderr].concat())
+    })
 }
 
 /// Returns a user's session, the counts of probes, losses and replies on its line, and the lowest latency in
@@ -243,9 +236,8 @@ fn only_the_owner_probes_a_sequenced_session() {
 fn probe_replies_keep_a_session_up_if_the_cpe_drops_keepalives() {
     let cluster = TestCluster::new();
     for node in 1..=3 {
-        let file = cluster.path(&format!("{node}.toml"));
         let keepalive = "[ppp]\necho_interval = \"2s\"\necho_failures = 4\n";
-        fs::write(&file, fs::read_to_string(&file).unwrap().replace("[ppp]\n", keepalive)).unwrap();
+        cluster.rewrite(node, |file| file.replace("[ppp]\n", keepalive));
     }
     let _nodes = cluster.start_three();
     let (mut caller, probes, _, arrival) = dial_via_non_owner(&cluster, false);

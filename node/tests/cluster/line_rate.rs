@@ -6,16 +6,14 @@ use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::Speeds;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{TestCluster, text};
-use crate::test_lac::connect_lac;
+use crate::fixture::TestCluster;
+use crate::test_lac::{log_in, open_tunnel};
 
 const POLICY: &str = "[[policy]]\nname = 'dsl'\nrate_down = '80M'\nrate_up = '200M'\nline_percent_down = 90\n\
     line_percent_up = 50\nline_type = 'ethernet'\n";
 
 pub(crate) fn session(cluster: &TestCluster, node: u8) -> SessionInfo {
-    let output = cluster.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
-    let sessions: Vec<SessionInfo> = serde_json::from_slice(&output.stdout).unwrap_or_default();
-    sessions.into_iter().next().unwrap_or_default()
+    serde_json::from_value(cluster.json(node, &["sessions"])[0].clone()).unwrap_or_default()
 }
 
 /// Waits until the rate limits match `on_line`, less 50 bytes of overhead per full-size packet.
@@ -32,14 +30,9 @@ fn until_rates(caller: &mut ConnectedLac, cluster: &TestCluster, node: u8, on_li
 fn rate_limit_follows_the_lacs_speed_updates_across_a_failover() {
     let cluster = TestCluster::new();
     let daemons = cluster.start_three();
-    for node in 1..=3 {
-        cluster
-            .edit(node, |file| file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'dsl'\n") + POLICY);
-    }
-    let mut caller = connect_lac(&cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
-    let call = caller.place_call(1);
-    caller.until("the call is online", |caller| caller.lac.first().client.is_up());
+    cluster.edit_three(|file| file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'dsl'\n") + POLICY);
+    let mut caller = open_tunnel(&cluster, 1, 1);
+    let call = log_in(&mut caller, 1);
     // The LAC's ICCN reports 100 Mbit/s.
     until_rates(&mut caller, &cluster, 1, Speeds { tx: 90_000_000, rx: 50_000_000 });
 
@@ -58,8 +51,7 @@ fn rate_limit_follows_the_lacs_speed_updates_across_a_failover() {
     report(&mut caller, 1_000, 64_000);
     until_rates(&mut caller, &cluster, other, Speeds { tx: 9_000_000, rx: 32_000 });
 
-    let config = format!("{other}.toml");
-    let shown = |command| text(&cluster.holdfast(&[command, "257", "--config", &config]).stdout);
+    let shown = |command| cluster.stdout(other, &[command, "257"]);
     caller.until("the packet path drops what exceeds the new limit", |caller| {
         let client = &mut caller.lac.call(call).client;
         for _ in 0..20 {

@@ -7,17 +7,16 @@ mod unverified;
 use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::SessionId;
 
-use crate::fixture::{POOL, TestCluster};
-use crate::mock_radius::{MockRadius, SECRET};
-use crate::test_lac::connect_lac;
+use crate::fixture::TestCluster;
+use crate::mock_radius::MockRadius;
+use crate::test_lac::open_tunnel;
 
 const CALL: SessionId = SessionId::new(1).expect("not zero");
 
 /// Dials as user 257, and returns once the subscriber is online or rejected. Meanwhile, it keeps polling
 /// `online`, a LAC that is already connected.
 fn dial(cluster: &TestCluster, node: u8, mut online: Option<&mut ConnectedLac>) -> ConnectedLac {
-    let mut caller = connect_lac(&cluster.address(node), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(cluster, node, 1);
     caller.place_call(CALL.get());
     caller.until("the login is decided", |caller| {
         online.iter_mut().for_each(|other| other.step());
@@ -36,18 +35,14 @@ fn a_second_login_at_another_node_is_rejected_or_replaces_the_first() {
     let cluster = TestCluster::new();
     let more = "[login]\nduplicate = \"refuse\"\npool = \"q\"\n\
                 [[pool]]\nname = \"q\"\ndefault = false\nprefixes = [\"10.99.0.0/24\"]\n";
-    for node in 1..=3 {
-        cluster.configure(node, &[1, 2, 3], POOL, more);
-    }
+    cluster.configure_three(more);
     let _daemons = cluster.start_three();
     let mut first = dial(&cluster, 1, None);
     assert_eq!(first.lac.line.calls[&CALL].client.address().octets()[..2], [10, 99]);
     assert!(!is_up(&dial(&cluster, 2, Some(&mut first))));
     assert!(is_up(&first));
 
-    for node in 1..=3 {
-        cluster.edit(node, |text| text.replace("\"refuse\"", "\"replace\""));
-    }
+    cluster.edit_three(|text| text.replace("\"refuse\"", "\"replace\""));
     assert!(is_up(&dial(&cluster, 3, Some(&mut first))));
     first.until("the first session ends", |first| !is_up(first));
 }
@@ -56,14 +51,8 @@ fn a_second_login_at_another_node_is_rejected_or_replaces_the_first() {
 fn access_request_has_the_user_name_with_the_default_realm() {
     let cluster = TestCluster::new();
     let server = MockRadius::start(&cluster.address(0));
-    let more = format!(
-        "[login]\ndefault_realm = \"isp.example\"\n[[radius]]\naddress = \"{}\"\nauth_port = {}\nacct_port = 0\nsecret = \"{SECRET}\"\n",
-        server.access.ip(),
-        server.access.port(),
-    );
-    for node in 1..=3 {
-        cluster.configure(node, &[1, 2, 3], POOL, &more);
-    }
+    let more = format!("[login]\ndefault_realm = \"isp.example\"\n{}", server.login_section());
+    cluster.configure_three(&more);
     let _daemons = cluster.start_three();
     assert!(is_up(&dial(&cluster, 1, None)));
     assert_eq!(server.requested_users(), [b"257@isp.example"]);

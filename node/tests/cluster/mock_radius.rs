@@ -103,6 +103,23 @@ impl MockRadius {
         Self { access, accounting, shared, threads }
     }
 
+    /// Returns the `[[radius]]` section for this server. More keys may be appended.
+    pub(crate) fn section(&self) -> String {
+        self.section_with(self.accounting.port())
+    }
+
+    /// Like [`Self::section`], without accounting.
+    pub(crate) fn login_section(&self) -> String {
+        self.section_with(0)
+    }
+
+    fn section_with(&self, acct_port: u16) -> String {
+        let (address, port) = (self.access.ip(), self.access.port());
+        format!(
+            "[[radius]]\naddress = '{address}'\nauth_port = {port}\nacct_port = {acct_port}\nsecret = '{SECRET}'\n"
+        )
+    }
+
     pub(crate) fn set_silent(&self, silent: bool) {
         self.shared.unresponsive.store(silent, SeqCst);
     }

@@ -13,7 +13,7 @@ use nix::sys::signal::Signal;
 
 use crate::fixture::{TestCluster, stop_all, text};
 use crate::single_call_lac::SingleCallLac;
-use crate::test_lac::connect_lac;
+use crate::test_lac::{log_in, open_tunnel};
 
 /// The first address of the pool. A node without a TUN interface answers pings to it.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
@@ -21,20 +21,16 @@ const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
 /// Requires MPPE for user 257 only. The node learns that from the first login, which uses PAP, and then
 /// restarts LCP to get MS-CHAPv2.
 fn require_mppe(cluster: &TestCluster) {
-    for node in 1..=3 {
-        cluster.edit(node, |file| {
-            let file = file.replace("auth = [\"pap\"]", "auth = [\"pap\", \"ms-chap-v2\"]");
-            let file = file.replace("name = \"257\"\n", "name = \"257\"\nmppe = \"required\"\n");
-            file + "[log]\nlevel = \"trace\"\n[history]\ntrace_packets = true\n"
-        });
-    }
+    cluster.edit_three(|file| {
+        let file = file.replace("auth = [\"pap\"]", "auth = [\"pap\", \"ms-chap-v2\"]");
+        let file = file.replace("name = \"257\"\n", "name = \"257\"\nmppe = \"required\"\n");
+        file + "[log]\nlevel = \"trace\"\n[history]\ntrace_packets = true\n"
+    });
 }
 
 fn dial(cluster: &TestCluster) -> ConnectedLac {
-    let mut caller = connect_lac(&cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
-    caller.place_call(1);
-    caller.until("the call is online", |caller| caller.lac.first().client.is_up());
+    let mut caller = open_tunnel(cluster, 1, 1);
+    log_in(&mut caller, 1);
     caller
 }
 
@@ -61,8 +57,7 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
     let mut caller = dial(&cluster);
     (1..=3).for_each(|node| ping_through(&mut caller, &cluster, node, BLOCK));
 
-    let tunnels = cluster.holdfast(&["tunnels", "--json", "--config", "1.toml"]);
-    let tunnels: serde_json::Value = serde_json::from_slice(&tunnels.stdout).expect("JSON");
+    let tunnels = cluster.json(1, &["tunnels"]);
     let owner = tunnels[0]["owner"].as_u64().expect("an owner") as u8;
     let others = || (1..).zip(&daemons).filter(|(node, _)| *node != owner).map(|(_, daemon)| daemon);
     others().for_each(|daemon| daemon.signal(Signal::SIGSTOP).unwrap());
@@ -89,7 +84,7 @@ fn promotion_of_one_of_three_nodes_ends_only_the_sessions_with_mppe() {
     clear.until_up();
     let mut caller = dial(&cluster);
     cluster.until("node 1 has both logins", || {
-        let sessions = text(&cluster.holdfast(&["sessions", "--json", "--config", "1.toml"]).stdout);
+        let sessions = cluster.stdout(1, &["sessions", "--json"]);
         ["\"257\"", "\"513\""].iter().all(|user| sessions.contains(user))
     });
     stop_all([second, third], Signal::SIGKILL);
@@ -99,8 +94,7 @@ fn promotion_of_one_of_three_nodes_ends_only_the_sessions_with_mppe() {
     caller.until("the call is cleared", |caller| caller.lac.first().over);
     clear.until_answered();
     cluster.until("the reason is recorded", || {
-        text(&cluster.holdfast(&["why", "257", "--json", "--config", "1.toml"]).stdout)
-            .contains("latest MPPE keys")
+        cluster.stdout(1, &["why", "257", "--json"]).contains("latest MPPE keys")
     });
     ping_through(&mut dial(&cluster), &cluster, 1, 10);
 }
@@ -110,7 +104,7 @@ fn mppe_keys_never_appear_in_logs_traces_or_command_output() {
     let cluster = TestCluster::new();
     let _daemons = cluster.start_three();
     require_mppe(&cluster);
-    let mut trace = cluster.command(&["trace", "257", "--for", "2m", "--config", "2.toml"]);
+    let mut trace = cluster.command_on(2, &["trace", "257", "--for", "2m"]);
     let _trace = Process::start(
         trace.stdout(File::create(cluster.path("trace")).expect("a file")).stderr(Stdio::null()),
     );

@@ -4,14 +4,12 @@
 use holdfast::call::echo_request;
 use holdfast_api::SessionInfo;
 use holdfast_lab::caller::ConnectedLac;
-use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use nix::sys::signal::Signal;
-use serde::de::DeserializeOwned;
 
-use crate::fixture::{POOL, TestCluster, stop_all, text};
-use crate::mock_radius::{MockRadius, SECRET};
-use crate::test_lac::connect_lac;
+use crate::fixture::{TestCluster, stop_all};
+use crate::mock_radius::MockRadius;
+use crate::test_lac::{open_tunnel, place_call_as};
 
 const NETWORK: &str = "203.0.113.0/24";
 const ADA: &str = "ada+203.0.113.10/24";
@@ -25,40 +23,23 @@ struct Fixture<'a> {
 
 fn configure(cluster: &TestCluster) -> MockRadius {
     let radius = MockRadius::start(&cluster.address(0));
-    let (address, port) = (radius.access.ip(), radius.access.port());
-    for node in 1..=3 {
-        let more = format!(
-            "[login]\n[[radius]]\naddress = '{address}'\nauth_port = {port}\nacct_port = 0\nsecret = '{SECRET}'\n"
-        );
-        cluster.configure(node, &[1, 2, 3], POOL, &more);
-    }
+    cluster.configure_three(&format!("[login]\n{}", radius.login_section()));
     radius
 }
 
-fn query_json<T: DeserializeOwned>(cluster: &TestCluster, node: u8, command: &str) -> Option<T> {
-    serde_json::from_slice(
-        &cluster.holdfast(&[command, "--json", "--config", &format!("{node}.toml")]).stdout,
-    )
-    .ok()
-}
-
 fn session(cluster: &TestCluster, node: u8, user: &str) -> Option<SessionInfo> {
-    query_json::<Vec<SessionInfo>>(cluster, node, "sessions")?
-        .into_iter()
-        .find(|session| session.user == user)
+    let sessions: Vec<SessionInfo> = serde_json::from_value(cluster.json(node, &["sessions"])).ok()?;
+    sessions.into_iter().find(|session| session.user == user)
 }
 
 impl<'a> Fixture<'a> {
     fn new(cluster: &'a TestCluster) -> Self {
-        let mut caller = connect_lac(&cluster.address(1), 1);
-        caller.until("the tunnel is up", |caller| caller.lac.established);
-        Self { cluster, caller, calls: 0 }
+        Self { cluster, caller: open_tunnel(cluster, 1, 1), calls: 0 }
     }
 
     fn dial(&mut self, user: &str, routes: &[&str]) -> SessionId {
         self.calls += 1;
-        let call = self.caller.place_call(self.calls);
-        self.caller.lac.call(call).client = Client::new(user, self.calls.into());
+        let call = place_call_as(&mut self.caller, self.calls, user);
         self.caller.until(user, |caller| caller.lac.call(call).client.is_up());
         self.until_routed(user, routes);
         call
@@ -83,13 +64,8 @@ impl<'a> Fixture<'a> {
         });
     }
 
-    fn run(&self, command: &[&str]) -> String {
-        let output = self.cluster.holdfast(&[command, &["--config", "1.toml"]].concat());
-        text(&output.stdout) + &text(&output.stderr)
-    }
-
     fn replace(&self, from: &str, to: &str) {
-        (1..=3).for_each(|node| self.cluster.edit(node, |file| file.replace(from, to)));
+        self.cluster.edit_three(|file| file.replace(from, to));
     }
 }
 
@@ -120,9 +96,8 @@ fn stored_route_of_a_wide_netmask_follows_the_setting_through_reloads_and_restar
     let ada = bed.dial(ADA, &[NETWORK]);
     bed.until_counted(ada, |session| session.rx_packets);
 
-    let file = std::fs::read_to_string(cluster.path("1.toml")).unwrap();
-    std::fs::write(cluster.path("1.toml"), file.replace(ALL, "[login]")).unwrap();
-    let preview = bed.run(&["reload", "--dry-run"]);
+    cluster.rewrite(1, |file| file.replace(ALL, "[login]"));
+    let preview = cluster.printed(1, &["reload", "--dry-run"]);
     assert!(preview.contains(NETWORK) && preview.contains("withdrawn"), "{preview}");
     bed.replace(ALL, "[login]");
     bed.until_routed(ADA, &[]);

@@ -14,9 +14,8 @@ use holdfast_protocol::iana::call_result;
 use holdfast_protocol::message::{Cdn, Occn};
 use holdfast_protocol::{Connection, Event, Secret, SessionId, Settings, State, TunnelId};
 use nix::sys::signal::Signal;
-use serde_json::Value;
 
-use crate::fixture::{POOL, SECRET, TestCluster, others, stop_all};
+use crate::fixture::{SECRET, TestCluster, others, stop_all};
 
 const SITE: &str = "[[site]]\nname = \"shop\"\nlac = \"any\"\ncall_number = \"0800\"\nuser = \"us\"\npassword = \"pw\"\nipv6 = false\n";
 
@@ -143,20 +142,12 @@ fn accept() -> Verdict {
     }
 }
 
-/// The first row of a list.
-fn first_row(cluster: &TestCluster, node: u8, what: &str) -> Value {
-    let output = cluster.holdfast(&[what, "--json", "--config", &format!("{node}.toml")]);
-    serde_json::from_slice::<Value>(&output.stdout).unwrap_or_default()[0].clone()
-}
-
 #[test]
 fn outgoing_call_survives_a_failover_and_its_end_keeps_the_tunnel() {
     let fixture = TestCluster::new();
-    for node in 1..=3 {
-        fixture.configure(node, &[1, 2, 3], POOL, SITE);
-    }
+    fixture.configure_three(SITE);
     let mut cluster = fixture.start_three().map(Some);
-    let ended_with = |text: &str| first_row(&fixture, 1, "sites")["last_end"].to_string().contains(text);
+    let ended_with = |text: &str| fixture.json(1, &["sites"])[0]["last_end"].to_string().contains(text);
     fixture.until("the missing tunnel is named", || ended_with("no LAC of [[lac]] any has a tunnel"));
     let mut lac = OutgoingCallLac::new(fixture.address(1));
     for (result, text) in [(call_result::BUSY, "the number is busy"), (call_result::NO_CARRIER, "no answer")]
@@ -165,18 +156,18 @@ fn outgoing_call_survives_a_failover_and_its_end_keeps_the_tunnel() {
         lac.until(text, &fixture, |_| ended_with(text));
     }
     lac.failure = None;
-    lac.until("the site is up", &fixture, |_| first_row(&fixture, 1, "sites")["address"] == "10.9.0.2");
-    let (before, calls) = (first_row(&fixture, 1, "sites"), lac.numbers.len());
+    lac.until("the site is up", &fixture, |_| fixture.json(1, &["sites"])[0]["address"] == "10.9.0.2");
+    let (before, calls) = (fixture.json(1, &["sites"])[0].take(), lac.numbers.len());
     assert!(lac.numbers.iter().all(|number| number == b"0800"));
 
-    let owner = first_row(&fixture, 1, "tunnels")["owner"].as_u64().expect("an owner") as u8;
+    let owner = fixture.json(1, &["tunnels"])[0]["owner"].as_u64().expect("an owner") as u8;
     stop_all(cluster[usize::from(owner) - 1].take(), Signal::SIGKILL);
     let survivors = others(owner);
     lac.target = fixture.address(survivors[0]);
     lac.until("another node owns the tunnel", &fixture, |_| {
-        survivors.iter().any(|node| first_row(&fixture, survivors[0], "tunnels")["owner"] == *node)
+        survivors.iter().any(|node| fixture.json(survivors[0], &["tunnels"])[0]["owner"] == *node)
     });
-    let after = first_row(&fixture, survivors[0], "sites");
+    let after = fixture.json(survivors[0], &["sites"])[0].take();
     assert_eq!((&after["state"], &after["session_id"]), (&before["state"], &before["session_id"]));
 
     for node in &survivors {
@@ -184,6 +175,6 @@ fn outgoing_call_survives_a_failover_and_its_end_keeps_the_tunnel() {
     }
     lac.until("the call is cleared", &fixture, |lac| lac.call.is_none());
     assert_eq!((lac.numbers.len(), lac.connection.state()), (calls, State::Established));
-    assert_eq!(first_row(&fixture, survivors[0], "tunnels")["state"], "established");
+    assert_eq!(fixture.json(survivors[0], &["tunnels"])[0]["state"], "established");
     stop_all(cluster.into_iter().flatten(), Signal::SIGTERM);
 }

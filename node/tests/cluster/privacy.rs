@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::fixture::{POOL, TestCluster, text};
-use crate::test_lac::connect_lac;
+use crate::test_lac::{open_tunnel, until_decided};
 
 /// A Latin-1 name that is not valid UTF-8. [`ESCAPED_NAME`] is how an operator enters it.
 const NAME: &[u8] = b"j\xfcrgen@isp.example";
@@ -15,14 +15,10 @@ const ESCAPED_NAME: &str = r"j\x{fc}rgen@isp.example";
 
 /// Places a call at node 1, and hangs up if the user gets online. Returns whether that happened.
 fn call(cluster: &TestCluster, user: &[u8]) -> bool {
-    let mut caller = connect_lac(&cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(cluster, 1, 1);
     let id = caller.place_call(1);
     caller.lac.call(id).client.name = user.to_vec();
-    caller.until("the call is online or over", |caller| {
-        let call = caller.lac.call(id);
-        call.client.is_up() || call.over
-    });
+    until_decided(&mut caller, id);
     let is_online = caller.lac.call(id).client.is_up();
     if is_online {
         caller.hang_up(1);
@@ -32,7 +28,7 @@ fn call(cluster: &TestCluster, user: &[u8]) -> bool {
 
 /// The user's past calls; none while the node does not answer.
 fn exported(cluster: &TestCluster, node: u8, user: &str) -> Vec<Value> {
-    let output = cluster.holdfast(&["export", user, "--config", &format!("{node}.toml")]);
+    let output = cluster.run(node, &["export", user]);
     let export: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     export["past"].as_array().cloned().unwrap_or_default()
 }
@@ -58,7 +54,7 @@ fn forget_command_erases_a_user_on_all_members_despite_a_restart() {
         assert!(has_name(&cluster.path(&format!("{node}/segment-{:020}", 1))));
     }
 
-    let forget = cluster.holdfast(&["forget", ESCAPED_NAME, "--config", "1.toml"]);
+    let forget = cluster.run(1, &["forget", ESCAPED_NAME]);
     assert!(text(&forget.stdout).contains("1 call deleted from the history"), "{forget:?}");
     cluster.until("node 3 has the command", || !has_name(&cluster.path("3/history")));
     third.stop(Signal::SIGKILL);
@@ -75,7 +71,7 @@ fn forget_command_with_json_output_fails_while_a_member_is_down() {
     let cluster = TestCluster::new();
     let [_first, _second, third] = cluster.start_three();
     let forget = || {
-        let output = cluster.holdfast(&["forget", ESCAPED_NAME, "--yes", "--json", "--config", "1.toml"]);
+        let output = cluster.run(1, &["forget", ESCAPED_NAME, "--yes", "--json"]);
         let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         (output.status.code(), report["missing"].to_string())
     };

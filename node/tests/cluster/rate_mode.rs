@@ -8,7 +8,7 @@ use holdfast_lab::caller::ConnectedLac;
 
 use crate::fixture::TestCluster;
 use crate::line_rate::session;
-use crate::test_lac::connect_lac;
+use crate::test_lac::{log_in, open_tunnel};
 
 /// At this rate, a burst of 10 ms is less than one ping, and a burst of 250 ms is ten pings.
 const POLICY: &str = "[[policy]]\nname = 'fibre'\nrate_up = '400k'\n";
@@ -42,17 +42,15 @@ fn ping_until(caller: &mut ConnectedLac, cluster: &TestCluster, are_dropped: boo
 fn reload_changes_the_rate_limit_mode_of_an_existing_session() {
     let cluster = TestCluster::new();
     let _daemons = cluster.start_three();
-    let edit = |change: &dyn Fn(&str) -> String| (1..=3).for_each(|node| cluster.edit(node, change));
-    edit(&|file| file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'fibre'\n") + POLICY);
-    let mut caller = connect_lac(&cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
-    caller.place_call(1);
-    caller.until("the call is online", |caller| caller.lac.first().client.is_up());
+    cluster
+        .edit_three(|file| file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'fibre'\n") + POLICY);
+    let mut caller = open_tunnel(&cluster, 1, 1);
+    log_in(&mut caller, 1);
     ping_until(&mut caller, &cluster, true);
-    edit(&|file| format!("{file}rate_mode = 'police'\n"));
+    cluster.edit_three(|file| format!("{file}rate_mode = 'police'\n"));
     ping_until(&mut caller, &cluster, false);
     assert!(session(&cluster, 1).policed);
-    edit(&|file| file.replace("'police'", "'shape'"));
+    cluster.edit_three(|file| file.replace("'police'", "'shape'"));
     ping_until(&mut caller, &cluster, true);
     assert!(!session(&cluster, 1).policed);
 }

@@ -3,24 +3,17 @@
 use std::net::UdpSocket;
 
 use holdfast_lab::caller::ConnectedLac;
-use holdfast_ppp_client::Client;
 use holdfast_protocol::{Secret, Settings};
 
-use crate::fixture::{POOL, TestCluster, text};
-use crate::mock_radius::{MockRadius, SECRET};
-use crate::test_lac::connect_lac;
+use crate::fixture::TestCluster;
+use crate::mock_radius::MockRadius;
+use crate::test_lac::{connect_lac, open_tunnel, place_call_as};
 
 fn until_explained(cluster: &TestCluster, caller: &mut ConnectedLac, query: &str, reason: &str) {
     caller.until(reason, |_| {
-        text(&cluster.holdfast(&["why", query, "--config", "3.toml"]).stdout).contains(reason)
+        cluster.stdout(3, &["why", query]).contains(reason)
             && (1..=3).any(|node| cluster.log(node).contains(reason))
     });
-}
-
-fn connected(cluster: &TestCluster) -> ConnectedLac {
-    let mut caller = connect_lac(&cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
-    caller
 }
 
 #[test]
@@ -28,18 +21,16 @@ fn why_explains_a_refused_login_call_tunnel_or_pseudowire() {
     let cluster = TestCluster::new();
     let radius = MockRadius::start(&cluster.address(0));
     let more = format!(
-        "[l2tp]\nmax_sessions_per_tunnel = 1\n[[radius]]\naddress = '{}'\nauth_port = {}\nacct_port = 0\nsecret = '{SECRET}'\n\
+        "[l2tp]\nmax_sessions_per_tunnel = 1\n{}\
          [[lac]]\nname = 'far'\nhost_name = 'far'\nsecret = 'right'\nversions = [2, 3]\n\
          [[pseudowire]]\nname = 'wire'\nlac = 'far'\ntrunk = 'absent0'\nvlan = 117\n",
-        radius.access.ip(),
-        radius.access.port(),
+        radius.login_section(),
     );
-    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &more));
+    cluster.configure_three(&more);
     let _daemons = cluster.start_three();
 
-    let mut caller = connected(&cluster);
-    let call = caller.place_call(1);
-    caller.lac.call(call).client = Client::new("suspended-with-cause", 1);
+    let mut caller = open_tunnel(&cluster, 1, 1);
+    place_call_as(&mut caller, 1, "suspended-with-cause");
     until_explained(&cluster, &mut caller, "suspended", "pay first; Error-Cause 501");
 
     caller.place_call(2);
@@ -55,6 +46,6 @@ fn why_explains_a_refused_login_call_tunnel_or_pseudowire() {
         ConnectedLac::open(UdpSocket::bind("127.0.0.1:0").unwrap(), caller.target, 3, settings).unwrap();
     until_explained(&cluster, &mut far, "wire", "secret");
 
-    (1..=3).for_each(|node| cluster.edit(node, |file| file.replace("[l2tp]", "[l2tp]\nmax_tunnels = 1")));
+    cluster.edit_three(|file| file.replace("[l2tp]", "[l2tp]\nmax_tunnels = 1"));
     until_explained(&cluster, &mut connect_lac(&cluster.address(1), 2), "someone", "tunnel limit reached");
 }

@@ -3,7 +3,7 @@
 use holdfast_lab::caller::ConnectedLac;
 
 use crate::fixture::TestCluster;
-use crate::test_lac::connect_lac;
+use crate::test_lac::open_tunnel;
 
 /// A LAC with one tunnel and one call.
 pub(crate) struct SingleCallLac(ConnectedLac);
@@ -11,8 +11,7 @@ pub(crate) struct SingleCallLac(ConnectedLac);
 impl SingleCallLac {
     /// Dials a node with tunnel id `tunnel`, 1 or 2.
     pub(crate) fn dial(cluster: &TestCluster, node: u8, tunnel: u16) -> Self {
-        let mut caller = connect_lac(&cluster.address(node), tunnel);
-        caller.until("the tunnel is up", |caller| caller.lac.established);
+        let mut caller = open_tunnel(cluster, node, tunnel);
         caller.place_call(1);
         Self(caller)
     }

@@ -1,32 +1,23 @@
 //! Tests of site-to-site tunnels between a cluster and a standalone node at the address of node 4.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::fixture::{POOL, TestCluster, stop_all, text};
+use crate::fixture::{TestCluster, stop_all};
 
 const SITE_SECRET: &str = "between two sites";
 
 /// Starts the remote site. `more` can add its own `[[site]]` for the cluster.
 fn start_remote_site(cluster: &TestCluster, more: &str) -> Process {
-    let (dir, address) = (cluster.dir.path().display(), cluster.address(4));
-    let file = cluster.path("4.toml");
     let config = format!(
-        "[node]\nname = \"far\"\ndata_dir = \"{dir}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
-         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{dir}/4.sock\"\n\
-         [[pool]]\nname = \"p\"\nprefixes = [\"100.66.0.0/24\"]\ndelegated_prefixes = [\"2001:db8:200::/40\"]\n\
+        "[[pool]]\nname = \"p\"\nprefixes = [\"100.66.0.0/24\"]\ndelegated_prefixes = [\"2001:db8:200::/40\"]\n\
          [[lac]]\nname = \"sites\"\nhost_name = \"*\"\nsecret = \"{SITE_SECRET}\"\n\
          [[user]]\nname = \"munich\"\npassword = \"pw\"\nroutes = [\"10.1.0.0/16\"]\n{more}"
     );
-    fs::write(&file, config).expect("written");
-    fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
-    let daemon = cluster.start(4);
-    cluster.until("the far end runs", || !list(cluster, 4, "sessions").is_null());
-    daemon
+    cluster.start_outsider("far", &config)
 }
 
 /// Returns the cluster's `[[site]]` section. Nothing listens at its first endpoint.
@@ -39,14 +30,9 @@ fn site_section(cluster: &TestCluster, password: &str, more: &str) -> String {
     )
 }
 
-fn list(cluster: &TestCluster, node: u8, what: &str) -> Value {
-    let output = cluster.holdfast(&[what, "--json", "--config", &format!("{node}.toml")]);
-    serde_json::from_slice(&output.stdout).unwrap_or_default()
-}
-
 /// Returns the first row of `holdfast sites` on a node.
 fn site_status(cluster: &TestCluster, node: u8) -> Value {
-    list(cluster, node, "sites")[0].clone()
+    cluster.json(node, &["sites"])[0].clone()
 }
 
 fn ids(row: &Value) -> (Value, Value) {
@@ -56,9 +42,7 @@ fn ids(row: &Value) -> (Value, Value) {
 #[test]
 fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
     let fixture = TestCluster::new();
-    for node in 1..=3 {
-        fixture.configure(node, &[1, 2, 3], POOL, &site_section(&fixture, "pw", ""));
-    }
+    fixture.configure_three(&site_section(&fixture, "pw", ""));
     let far = start_remote_site(&fixture, "");
     let cluster = fixture.start_three();
     fixture.until("the line is up at every node, with a prefix", || {
@@ -67,12 +51,12 @@ fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
     });
     let before = site_status(&fixture, 2);
     assert!(before["address"].as_str().is_some_and(|address| address.starts_with("100.66.0.")), "{before}");
-    let remote = list(&fixture, 4, "sessions");
+    let remote = fixture.json(4, &["sessions"]);
     assert_eq!(remote[0]["delegated_prefix"], before["prefix"], "{remote}");
 
     // Kill the tunnel's owner.
     let mut cluster: Vec<Option<Process>> = cluster.into_iter().map(Some).collect();
-    let tunnels = list(&fixture, 1, "tunnels");
+    let tunnels = fixture.json(1, &["tunnels"]);
     let own = |row: &&Value| row["profile"] == "berlin" && row["state"] == "established";
     let rows = tunnels.as_array().expect("a list");
     let owner = rows.iter().find(own).and_then(|row| row["owner"].as_u64()).expect("it has one") as usize;
@@ -81,7 +65,7 @@ fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
     stop_all(cluster[owner - 1].take(), Signal::SIGKILL);
     let witness = if owner == 1 { 2 } else { 1 };
     fixture.until("another node owns it", || {
-        let tunnels = list(&fixture, witness, "tunnels");
+        let tunnels = fixture.json(witness, &["tunnels"]);
         let rows = tunnels.as_array().cloned().unwrap_or_default();
         rows.iter().filter(own).any(|row| row["owner"].as_u64() != Some(owner as u64))
     });
@@ -90,7 +74,7 @@ fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
     std::thread::sleep(std::time::Duration::from_secs(13));
     let after = site_status(&fixture, witness);
     assert_eq!((&after["state"], ids(&after)), (&before["state"], ids(&before)), "{}", fixture.logs());
-    let remote_now = list(&fixture, 4, "sessions");
+    let remote_now = fixture.json(4, &["sessions"]);
     assert_eq!(ids(&remote[0]), ids(&remote_now[0]), "the remote session is unchanged");
     assert_eq!(fixture.counter(4, "ppp_renegotiations_total"), 0);
 
@@ -110,18 +94,14 @@ fn s_211_s_215_wrong_password_is_reported_and_mutual_dials_leave_one_session() {
     let fixture = TestCluster::new();
     let more = "peer_user = \"berlin\"\n[[lac]]\nname = \"berlin\"\nhost_name = \"far\"\nsecret = \"between two sites\"\n\
                 [[user]]\nname = \"berlin\"\npassword = \"pw\"\n";
-    for node in 1..=3 {
-        fixture.configure(node, &[1, 2, 3], POOL, &site_section(&fixture, "guessed", more));
-    }
+    fixture.configure_three(&site_section(&fixture, "guessed", more));
     let cluster = fixture.start_three();
     let _far = start_remote_site(&fixture, "");
     fixture.until("the status shows why the site is down", || {
         let row = site_status(&fixture, 1);
         row["last_end"].as_str().is_some_and(|text| text.contains("the remote site rejected the login"))
     });
-    for node in 1..=3 {
-        fixture.edit(node, |text| text.replace("guessed", "pw"));
-    }
+    fixture.edit_three(|text| text.replace("guessed", "pw"));
     // The far end dials as well, at about the same time.
     let back = format!(
         "[[site]]\nname = \"munich\"\nendpoints = [\"{}\"]\nsecret = \"{SITE_SECRET}\"\nuser = \"berlin\"\npassword = \"pw\"\npeer_user = \"munich\"\n",
@@ -135,18 +115,16 @@ fn s_211_s_215_wrong_password_is_reported_and_mutual_dials_leave_one_session() {
     fixture.until("one line is up, and both ends know it", || is_one(&both()));
     std::thread::sleep(std::time::Duration::from_secs(3));
     assert!(is_one(&both()), "{:?}\n{}", both(), fixture.logs());
-    let sessions = list(&fixture, 1, "sessions");
+    let sessions = fixture.json(1, &["sessions"]);
     assert_eq!(sessions.as_array().map(Vec::len), Some(1), "{sessions}");
-    assert!(!text(&fixture.holdfast(&["sites", "--config", "1.toml"]).stdout).contains("pw"));
+    assert!(!fixture.stdout(1, &["sites"]).contains("pw"));
     stop_all(cluster, Signal::SIGTERM);
 }
 
 #[test]
 fn a_site_is_reached_by_an_outgoing_call_and_a_refusal_is_explained() {
     let fixture = TestCluster::new();
-    for node in 1..=3 {
-        fixture.configure(node, &[1, 2, 3], POOL, &site_section(&fixture, "pw", "call_number = \"0900\"\n"));
-    }
+    fixture.configure_three(&site_section(&fixture, "pw", "call_number = \"0900\"\n"));
     let _far = start_remote_site(&fixture, "");
     fixture.edit(4, |text| text.replace("[[user]]", "called_numbers = [\"08*\"]\n[[user]]"));
     let cluster = fixture.start_three();
@@ -154,9 +132,7 @@ fn a_site_is_reached_by_an_outgoing_call_and_a_refusal_is_explained() {
         let last_end = site_status(&fixture, 1)["last_end"].to_string();
         last_end.contains("invalid number, invalid destination (result 6): this LAC may not call this number")
     });
-    for node in 1..=3 {
-        fixture.edit(node, |text| text.replace("0900", "0800"));
-    }
+    fixture.edit_three(|text| text.replace("0900", "0800"));
     fixture.until("the site is up", || site_status(&fixture, 1)["state"] == "up");
     assert!(fixture.counter(4, "outgoing_calls_received_total") >= 2);
     stop_all(cluster, Signal::SIGTERM);

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use etherparse::PacketBuilder;
 use holdfast_host::process::Process;
+use holdfast_host::wait;
 use holdfast_lab::caller::ScriptedLac;
 use holdfast_protocol::{Secret, SessionId, Settings};
 use nix::sys::signal::Signal;
@@ -55,7 +56,7 @@ impl PingingLac {
     /// Places a call at a node, and waits until the subscriber is online.
     pub(crate) fn dial(cluster: &TestCluster, node: u8, sequencing: bool) -> Self {
         let mut line = Self::new(cluster, node, sequencing);
-        line.until_online(cluster);
+        line.until("the subscriber is online", Self::is_online);
         line
     }
 
@@ -82,10 +83,12 @@ impl PingingLac {
         }
     }
 
-    fn until_online(&mut self, cluster: &TestCluster) {
-        cluster.until("the subscriber is online", || {
+    /// Keeps the LAC running until `done` returns true.
+    #[track_caller]
+    pub(crate) fn until(&mut self, what: &str, mut done: impl FnMut(&Self) -> bool) {
+        wait::until(what, || {
             self.poll();
-            self.is_online()
+            done(self)
         });
     }
 
@@ -210,10 +213,9 @@ impl PingingLac {
     }
 
     /// Waits until the LNS has acknowledged all control messages of the LAC.
-    pub(crate) fn until_acknowledged(&mut self, cluster: &TestCluster) {
-        cluster.until("the LNS has acknowledged everything", || {
-            self.poll();
-            let progress = self.lac.line.connection.progress();
+    pub(crate) fn until_acknowledged(&mut self) {
+        self.until("the LNS has acknowledged everything", |line| {
+            let progress = line.lac.line.connection.progress();
             progress.queued == progress.acknowledged
         });
     }
@@ -222,20 +224,14 @@ impl PingingLac {
     /// pings so far.
     pub(crate) fn ping_evenly(&mut self, cluster: &TestCluster, nodes: &[u8]) -> u32 {
         // A member drops the pings until it has applied the login, which may be after the owner's reply.
-        cluster.until("all nodes have the session", || {
-            self.poll();
+        self.until("all nodes have the session", |_| {
             nodes.iter().all(|node| {
-                matches!(
-                    crate::switching::sessions(cluster, *node)[0]["state"].as_str(),
-                    Some("open" | "forwarded")
-                )
+                let sessions = cluster.json(*node, &["sessions"]);
+                matches!(sessions[0]["state"].as_str(), Some("open" | "forwarded"))
             })
         });
         self.ping_all(cluster, nodes);
-        cluster.until("all pings are answered", || {
-            self.poll();
-            self.answered.len() == usize::from(self.next_ping)
-        });
+        self.until("all pings are answered", |line| line.answered.len() == usize::from(line.next_ping));
         u32::from(self.next_ping)
     }
 
@@ -336,6 +332,6 @@ fn s_91_ppp_completes_without_retransmissions_through_any_node() {
             line.is_online()
         });
         line.hang_up();
-        line.until_acknowledged(&cluster);
+        line.until_acknowledged();
     }
 }

@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::fixture::{SECRET, TestCluster, text};
-use crate::test_lac::connect_lac;
+use crate::test_lac::open_tunnel;
 
 /// Every planted secret contains [`SECRET`], and all planted personal data contains one of these.
 const PERSONAL: [&str; 2] = ["private-", "198.51.100."];
@@ -55,11 +55,6 @@ impl Bundle {
     }
 }
 
-fn rewrite(cluster: &TestCluster, node: u8, change: impl Fn(String) -> String) {
-    let file = cluster.path(&format!("{node}.toml"));
-    fs::write(&file, change(fs::read_to_string(&file).unwrap())).unwrap();
-}
-
 fn start_with_planted_values(cluster: &TestCluster, nodes: &[u8]) -> Vec<Process> {
     let (password, token) = (hash_password(SECRET.as_bytes(), ITERATIONS_IF_RANDOM), hash_token(SECRET));
     fs::write(cluster.path("hash"), &password).unwrap();
@@ -78,8 +73,8 @@ fn start_with_planted_values(cluster: &TestCluster, nodes: &[u8]) -> Vec<Process
     let start = |node: &u8| {
         let web =
             format!("[web]\nlisten = ['{}:9702']\ntrusted_proxies = ['{unused}']\n", cluster.address(*node));
-        rewrite(cluster, *node, |file| file + &planted + &web);
-        let mut command = cluster.command(&["run", "--config", &format!("{node}.toml")]);
+        cluster.rewrite(*node, |file| file + &planted + &web);
+        let mut command = cluster.command_on(*node, &["run"]);
         command.env("HOLDFAST_WEB__SSO_SECRET", SECRET.repeat(5)).env("TOKEN", SECRET);
         Process::start(command.stderr(File::create(cluster.path(&format!("{node}.log"))).unwrap()))
     };
@@ -88,8 +83,7 @@ fn start_with_planted_values(cluster: &TestCluster, nodes: &[u8]) -> Vec<Process
 
 /// Logs a subscriber in, checks the bundles, and leaves the subscriber's name in the timeline.
 fn check_with_a_subscriber(cluster: &TestCluster, nodes: &[u8]) {
-    let mut caller = connect_lac(&cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(cluster, 1, 1);
     let id = caller.place_call(1);
     caller.lac.call(id).client.name = b"private-ada".to_vec();
     caller.until("the subscriber is up", |caller| caller.lac.call(id).client.is_up());
@@ -116,25 +110,21 @@ fn check_with_a_subscriber(cluster: &TestCluster, nodes: &[u8]) {
     plain.has("lacs.json", "\"address\": \"<alias-");
     full.has("problems.json", "private-site");
     full.has("sessions.json", "198.51.100.7");
-    let disconnect = cluster.holdfast(&["disconnect", "--user", "private-ada", "--config", "1.toml"]);
-    assert!(disconnect.status.success(), "{disconnect:?}");
+    cluster.succeed(1, &["disconnect", "--user", "private-ada"]);
 }
 
 #[test]
 fn standalone_node_that_runs_then_has_an_invalid_file_then_hangs_then_is_down() {
     let cluster = TestCluster::new();
-    rewrite(&cluster, 1, |file| {
-        file[..file.find("\n[cluster]").unwrap()].to_owned() + &file[file.find("\n[[pool]]").unwrap()..]
-    });
+    cluster.make_standalone(1);
     let daemon = start_with_planted_values(&cluster, &[1]).remove(0);
-    cluster
-        .until("the node is ready", || cluster.holdfast(&["status", "--config", "1.toml"]).status.success());
+    cluster.until("the node is ready", || cluster.run(1, &["status"]).status.success());
     check_with_a_subscriber(&cluster, &[1]);
 
-    rewrite(&cluster, 1, |file| file + &format!("{SECRET} = '{SECRET}'\nlogin_duration = '{SECRET}'\n"));
+    cluster.rewrite(1, |file| file + &format!("{SECRET} = '{SECRET}'\nlogin_duration = '{SECRET}'\n"));
     let reload = cluster.holdfast(&["reload", "--socket", "1.sock"]);
     assert!(text(&reload.stderr).contains(SECRET), "the error quotes the file");
-    rewrite(&cluster, 1, |file| file + &format!("sso_secret = {SECRET}\n"));
+    cluster.rewrite(1, |file| file + &format!("sso_secret = {SECRET}\n"));
     let invalid = Bundle::take(&cluster, &["--personal-data"]);
     invalid.has("node-1/config.toml", "runs with earlier settings");
     invalid.has("node-1/config.toml", "[web] has an unknown key");

@@ -1,20 +1,17 @@
 //! Tests of tunnel switching. The next LNS is a standalone node at the address of node 4.
 
 use std::assert_matches;
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_host::process::Process;
 use holdfast_protocol::CallEnd;
 use holdfast_protocol::avp::ResultCode;
 use nix::sys::signal::Signal;
-use serde_json::Value;
 
 use crate::fixture::{POOL, SECRET, TestCluster, stop_all, text};
-use crate::mock_radius::{MockRadius, ReceivedAccountingRequest, SECRET as RADIUS_SECRET, START, STOP};
+use crate::mock_radius::{MockRadius, ReceivedAccountingRequest, START, STOP};
 use crate::subscriber_traffic::PingingLac;
-use crate::test_lac::connect_lac;
+use crate::test_lac::open_tunnel;
 
 pub(crate) mod mocks;
 pub(crate) mod next_lns;
@@ -26,22 +23,15 @@ const NEXT_LNS_SECRET: &str = "between two LNSs";
 
 /// Starts the next LNS, which is not a member of the cluster.
 pub(crate) fn start_next_lns(cluster: &TestCluster, pool: &str) -> Process {
-    let (dir, address) = (cluster.dir.path().display(), cluster.address(4));
-    let file = cluster.path("4.toml");
+    let address = cluster.address(4);
     let config = format!(
-        "[node]\nname = \"next\"\ndata_dir = \"{dir}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
-         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{dir}/4.sock\"\n\
-         [[pool]]\nname = \"p\"\nprefixes = [\"{pool}\"]\n\
+        "[[pool]]\nname = \"p\"\nprefixes = [\"{pool}\"]\n\
          [[lac]]\nname = \"resellers\"\nhost_name = \"wholesale\"\nsecret = \"{NEXT_LNS_SECRET}\"\n\
          [ppp]\nauth = [\"pap\"]\n{}[[user]]\nname = \"ada@shop.example\"\npassword = \"pw\"\n\
          [[user]]\nname = \"{address}@next.example\"\npassword = \"pw\"\n",
         cluster.users()
     );
-    fs::write(&file, config).expect("written");
-    fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
-    let daemon = cluster.start(4);
-    cluster.until("the other LNS runs", || !sessions(cluster, 4).is_null());
-    daemon
+    cluster.start_outsider("next", &config)
 }
 
 /// Returns a `[[forward]]` section. Nothing listens at its first endpoint.
@@ -53,21 +43,13 @@ pub(crate) fn forward_section(cluster: &TestCluster, selector: &str) -> String {
     )
 }
 
-pub(crate) fn sessions(cluster: &TestCluster, node: u8) -> Value {
-    let output = cluster.holdfast(&["sessions", "--json", "--config", &format!("{node}.toml")]);
-    serde_json::from_slice(&output.stdout).unwrap_or_default()
-}
-
 #[test]
 fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
     let fixture = TestCluster::new();
-    for node in 1..=3 {
-        fixture.configure(node, &[1, 2, 3], POOL, &forward_section(&fixture, "lacs = [\"any\"]"));
-    }
+    fixture.configure_three(&forward_section(&fixture, "lacs = [\"any\"]"));
     let _next = start_next_lns(&fixture, NEXT_POOL);
     let cluster = fixture.start_three();
-    let mut caller = connect_lac(&fixture.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(&fixture, 1, 1);
     for call in 1..=3 {
         caller.place_call(call);
     }
@@ -77,7 +59,7 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
             caller.lac.call(id).client.is_up()
         })
     });
-    let remote = sessions(&fixture, 4);
+    let remote = fixture.json(4, &["sessions"]);
     let rows = remote.as_array().expect("a list");
     assert_eq!(rows.len(), 3, "{remote}");
     for row in rows {
@@ -88,8 +70,7 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
     }
     // The next LNS ends one session, and the LAC receives its result code.
     let ended_user = rows[0]["user"].as_str().expect("a name").to_owned();
-    let ended = fixture.holdfast(&["disconnect", "--user", &ended_user, "--config", "4.toml"]);
-    assert!(ended.status.success(), "{}", text(&ended.stderr));
+    fixture.succeed(4, &["disconnect", "--user", &ended_user]);
     let id = holdfast_protocol::SessionId::new(ended_user.parse::<u16>().expect("a number") & 0xff)
         .expect("not zero");
     caller.until("the LAC is notified", |caller| caller.lac.call(id).over);
@@ -101,7 +82,7 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
     }
     fixture.until("the next LNS has no sessions", || {
         caller.step();
-        sessions(&fixture, 4).as_array().is_some_and(Vec::is_empty)
+        fixture.json(4, &["sessions"]).as_array().is_some_and(Vec::is_empty)
     });
     stop_all(cluster, Signal::SIGTERM);
 }
@@ -112,16 +93,8 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
 fn s_207_sessions_are_switched_by_realm_and_by_radius() {
     let fixture = TestCluster::new();
     let server = MockRadius::start(&fixture.address(0));
-    let (address, port) = (server.access.ip(), server.access.port());
-    let radius = format!(
-        "[aaa]\nforward = true\nlocal = \"first\"\n\
-         [[radius]]\naddress = \"{address}\"\nauth_port = {port}\nacct_port = {}\nsecret = \"{RADIUS_SECRET}\"\n",
-        server.accounting.port()
-    );
-    for node in 1..=3 {
-        let realm = forward_section(&fixture, "realms = [\"shop.example\"]");
-        fixture.configure(node, &[1, 2, 3], POOL, &(radius.clone() + &realm));
-    }
+    let radius = format!("[aaa]\nforward = true\nlocal = \"first\"\n{}", server.section());
+    fixture.configure_three(&(radius + &forward_section(&fixture, "realms = [\"shop.example\"]")));
     let _next = start_next_lns(&fixture, NEXT_POOL);
     let cluster = fixture.start_three();
     let call = |user: &str| {
@@ -163,9 +136,7 @@ fn s_207_sessions_are_switched_by_realm_and_by_radius() {
 fn s_216_switched_session_is_sequenced_if_the_lac_requires_it() {
     let fixture = TestCluster::new();
     let source = format!("lacs = [\"any\"]\nsource = \"{}\"", fixture.address(2));
-    for node in 1..=3 {
-        fixture.configure(node, &[1, 2, 3], POOL, &forward_section(&fixture, &source));
-    }
+    fixture.configure_three(&forward_section(&fixture, &source));
     let _next = start_next_lns(&fixture, POOL);
     let cluster = fixture.start_three();
     let mut line = PingingLac::dial(&fixture, 1, true);

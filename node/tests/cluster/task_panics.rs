@@ -9,7 +9,7 @@ use holdfast_planted_bugs::task_panic::VARIABLE;
 use nix::sys::signal::Signal;
 
 use crate::accounting::{INPUT_PACKETS, radius_section, wait_for_records};
-use crate::fixture::{POOL, TestCluster, member, text};
+use crate::fixture::{POOL, TestCluster, member};
 use crate::mock_radius::{MockRadius, START, STOP};
 use crate::subscriber_traffic::PingingLac;
 
@@ -18,9 +18,7 @@ const HTTP_PORT: u16 = 9701;
 /// Starts node 1 so that it obeys [`request_panic`].
 fn start(cluster: &TestCluster) -> Process {
     let log = File::create(cluster.path("1.log")).expect("a log");
-    Process::start(
-        cluster.command(&["run", "--config", "1.toml"]).env(VARIABLE, cluster.dir.path()).stderr(log),
-    )
+    Process::start(cluster.command_on(1, &["run"]).env(VARIABLE, cluster.dir.path()).stderr(log))
 }
 
 fn request_panic(cluster: &TestCluster, task: &str) {
@@ -35,7 +33,7 @@ fn start_with_session(cluster: &TestCluster) -> (MockRadius, Process, PingingLac
     let daemon = start(cluster);
     cluster.until_all_groups_owned(1, &[1]);
     let mut line = PingingLac::dial(cluster, 1, false);
-    wait_for_records(cluster, &mut line, &server, START, 1);
+    wait_for_records(&mut line, &server, START, 1);
     (server, daemon, line)
 }
 
@@ -60,8 +58,7 @@ fn assert_no_task_prevents_readiness(cluster: &TestCluster) {
 
 fn until_reported(cluster: &TestCluster, asked: u8, tasks: &[&str]) {
     cluster.until(&format!("the problems name {tasks:?}"), || {
-        let problems =
-            text(&cluster.holdfast(&["problems", "--json", "--config", &format!("{asked}.toml")]).stdout);
+        let problems = cluster.stdout(asked, &["problems", "--json"]);
         problems.contains("task_failed")
             && tasks.iter().all(|task| problems.contains(&format!("task {task} ")))
     });
@@ -80,7 +77,7 @@ fn stop_arrives_after_a_panic_in_accounting_delivery() {
         let pings = line.ping_evenly(&cluster, &[1]);
         request_panic(&cluster, fault);
         line.hang_up();
-        let stops = wait_for_records(&cluster, &mut line, &server, STOP, 1);
+        let stops = wait_for_records(&mut line, &server, STOP, 1);
         assert_eq!(stops[0].number(INPUT_PACKETS), Some(pings), "{fault}");
         until_reported(&cluster, 1, &[task]);
         assert_eq!(["task_failures_total", "panics_total"].map(|name| cluster.counter(1, name)), [1, 1]);
@@ -99,9 +96,9 @@ fn node_is_live_but_not_ready_while_accounting_keeps_failing() {
     until_page(&cluster, "/live", |page| page.contains("200 OK"));
     let pings = line.ping_evenly(&cluster, &[1]);
     line.hang_up();
-    line.until_acknowledged(&cluster);
+    line.until_acknowledged();
     fs::remove_file(cluster.path("accounting.always")).expect("removed");
-    let stops = wait_for_records(&cluster, &mut line, &server, STOP, 1);
+    let stops = wait_for_records(&mut line, &server, STOP, 1);
     assert_eq!(stops[0].number(INPUT_PACKETS), Some(pings));
 }
 

@@ -8,8 +8,8 @@ use holdfast_cluster::migrate::v17::extension_change::Action;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use nix::sys::signal::Signal;
 
-use crate::fixture::{POOL, TestCluster, stop_all, text};
-use crate::test_lac::connect_lac;
+use crate::fixture::{POOL, TestCluster, stop_all};
+use crate::test_lac::open_tunnel;
 
 /// Adds the extension to the session of user 257 while the node is stopped.
 fn extend(cluster: &TestCluster) {
@@ -35,16 +35,14 @@ fn undecodable_session_is_reported_and_can_be_disconnected() {
     cluster.configure(1, &[1], POOL, "");
     let daemon = cluster.start(1);
     cluster.until_all_groups_owned(1, &[1]);
-    let mut caller = connect_lac(&cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(&cluster, 1, 1);
     let calls = [1, 2].map(|number| caller.place_call(number));
     caller.until("both are online", |caller| calls.iter().all(|call| caller.lac.call(*call).client.is_up()));
     stop_all([daemon], Signal::SIGTERM);
     extend(&cluster);
 
     let _daemon = cluster.start(1);
-    let query =
-        |command: &[&str]| text(&cluster.holdfast(&[command, &["--config", "1.toml"]].concat()).stdout);
+    let query = |command: &[&str]| cluster.stdout(1, command);
     let finding =
         "Node 1 does not serve the session, because it cannot decode the stored mandatory extension 9000.";
     caller.until("why names the cause", |_| query(&["why", "257"]).contains(finding));

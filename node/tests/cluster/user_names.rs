@@ -3,32 +3,26 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
-use holdfast_ppp_client::Client;
 use serde_json::Value;
 
 use crate::fixture::{TestCluster, text};
-use crate::mock_radius::{MockRadius, SECRET};
-use crate::test_lac::connect_lac;
+use crate::mock_radius::MockRadius;
+use crate::test_lac::{open_tunnel, place_call_as};
 
 #[test]
 fn unusual_user_names_round_trip_through_output_and_arguments() {
     let cluster = TestCluster::new();
     let radius = MockRadius::start(&cluster.address(0));
     let _daemons = cluster.start_three();
-    let (address, port) = (radius.access.ip(), radius.access.port());
-    cluster.edit(1, |text| {
-        format!("{text}[[radius]]\naddress = \"{address}\"\nauth_port = {port}\nacct_port = 0\nsecret = \"{SECRET}\"\n")
-    });
-    let mut caller = connect_lac(&cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    cluster.edit(1, |text| text.to_owned() + &radius.login_section());
+    let mut caller = open_tunnel(&cluster, 1, 1);
     let long = "x".repeat(253);
     let users = ["d'arcy", "jürgen", r"CORP\kim", "=1+1", "a\u{1b}[2J", &long];
     for (call, user) in (1..).zip(users) {
-        let call = caller.place_call(call);
-        caller.lac.call(call).client = Client::new(user, call.get().into());
+        let call = place_call_as(&mut caller, call, user);
         caller.until(user, |caller| caller.lac.line.calls[&call].client.is_up());
     }
-    let query = |args: &[&str]| text(&cluster.holdfast(&[args, &["--config", "1.toml"]].concat()).stdout);
+    let query = |args: &[&str]| cluster.stdout(1, args);
     let json =
         |args: &[&str]| serde_json::from_str::<Value>(&query(&[args, &["--json"]].concat())).expect("JSON");
     for user in users {

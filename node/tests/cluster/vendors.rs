@@ -12,9 +12,9 @@ use holdfast_protocol::header::ControlHeader;
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{CallEnd, Secret, SessionId, Settings};
 use nix::sys::signal::Signal;
-use serde_json::Value;
 
-use crate::fixture::{POOL, SECRET, TestCluster, others, stop_all, text};
+use crate::fixture::{SECRET, TestCluster, others, stop_all};
+use crate::test_lac::log_in;
 
 fn socket() -> UdpSocket {
     UdpSocket::bind("127.0.0.1:0").expect("a loopback socket")
@@ -32,17 +32,6 @@ fn open(cluster: &TestCluster, vendor: VendorProfile, socket: UdpSocket) -> Conn
     let mut lac = ConnectedLac::open_as(vendor, socket, target, 1, settings).expect("a loopback socket");
     lac.until(vendor.name, |lac| lac.lac.established);
     lac
-}
-
-fn log_in(lac: &mut ConnectedLac, call: u16) -> SessionId {
-    let call = lac.place_call(call);
-    lac.until("the subscriber is online", |lac| lac.lac.call(call).client.is_up());
-    call
-}
-
-fn first_row(cluster: &TestCluster, node: u8, command: &str) -> Value {
-    let output = cluster.holdfast(&[command, "--json", "--config", &format!("{node}.toml")]);
-    serde_json::from_slice::<Value>(&output.stdout).unwrap_or_default()[0].clone()
 }
 
 #[test]
@@ -68,7 +57,7 @@ fn a_fault_of_one_realm_causes_a_lockout_only_if_configured() {
          [[forward]]\nname = 'far'\nrealms = ['far']\nendpoints = ['{0}']\n",
         cluster.address(4)
     );
-    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &more));
+    cluster.configure_three(&more);
     let _daemons = cluster.start_three();
     let mut lac = open(&cluster, VendorProfile::CISCO, socket());
     let mut locks_out = |call, user: &str| {
@@ -79,8 +68,7 @@ fn a_fault_of_one_realm_causes_a_lockout_only_if_configured() {
         VendorProfile::CISCO.lockout.follows_cdn(cdn.result.result, cdn.result.error)
     };
     assert_eq!([locks_out(1, "ada@shop"), locks_out(2, "bob@far")], [false; 2]);
-    (1..=3)
-        .for_each(|node| cluster.edit(node, |file| file.replace("[l2tp]", "[l2tp]\ntry_another_lns = true")));
+    cluster.edit_three(|file| file.replace("[l2tp]", "[l2tp]\ntry_another_lns = true"));
     assert!(locks_out(3, "eve@shop"));
 }
 
@@ -128,19 +116,18 @@ fn upgrade_in_service(timers: &str, half: impl Fn(&TestCluster, &mut ConnectedLa
     let cluster = TestCluster::new();
     // A short stall of a busy host must not move the tunnel.
     let more = format!("failure_timeout = '2s'\n{timers}");
-    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &more));
+    cluster.configure_three(&more);
     let mut daemons = cluster.start_three().map(Some);
     cluster.until("the long timeout applies", || cluster.status(1)["lease_ms"].as_u64() > Some(1_000));
-    (1..=3).for_each(|node| cluster.edit(node, |file| file.replace("[ppp]", "[ppp]\necho_interval = '0s'")));
+    cluster.edit_three(|file| file.replace("[ppp]", "[ppp]\necho_interval = '0s'"));
     let mut lac = open(&cluster, VendorProfile::JUNIPER, socket());
     let [stays, ends] = [1, 2].map(|call| log_in(&mut lac, call));
-    let owner_at = |node| first_row(&cluster, node, "tunnels")["owner"].as_u64().expect("a tunnel") as u8;
+    let owner_at = |node| cluster.json(node, &["tunnels"])[0]["owner"].as_u64().expect("a tunnel") as u8;
     let owner = owner_at(1);
     let survivors = others(owner);
     lac.send_to(&cluster.address(survivors[0]));
     lac.is_upgrading = true;
-    let ended = cluster.holdfast(&["disconnect", "--user", "258", "--config", &format!("{owner}.toml")]);
-    assert!(ended.status.success(), "{}", text(&ended.stderr));
+    cluster.succeed(owner, &["disconnect", "--user", "258"]);
     half(&cluster, &mut lac, owner);
 
     stop_all(daemons[usize::from(owner) - 1].take(), Signal::SIGKILL);
@@ -182,7 +169,7 @@ mod long {
             // Without echo replies, the owner has only the other node's counters.
             lac.impair = Box::new(move |session, _| (session != call).then_some(Duration::ZERO));
             run_for(lac, Duration::from_secs(10));
-            let row = first_row(cluster, owner, "sessions");
+            let row = cluster.json(owner, &["sessions"])[0].take();
             let address: std::net::Ipv4Addr = row["address"].as_str().unwrap().parse().unwrap();
             let mut ping = vec![0xff, 3, 0, 0x21];
             let packet = PacketBuilder::ipv4(address.octets(), [100, 64, 0, 1], 64).icmpv4_echo_request(1, 1);

@@ -35,7 +35,7 @@ use serde_json::Value;
 use ureq::http::{Request, Response};
 
 use crate::fixture::{POOL, TestCluster};
-use crate::test_lac::connect_lac;
+use crate::test_lac::open_tunnel;
 
 /// The roles. Each has a test account of the same name.
 const ROLES: [&str; 4] = ["read", "support", "operate", "intercept"];
@@ -55,9 +55,8 @@ fn configure(cluster: &TestCluster, nodes: &[u8], more: &str) {
     });
     for node in nodes {
         cluster.configure(*node, nodes, POOL, "");
-        let (file, address) = (cluster.path(&format!("{node}.toml")), cluster.address(*node));
-        let text = fs::read_to_string(&file).unwrap() + &accounts.concat();
-        fs::write(file, format!("{text}[web]\nlisten = ['{address}:9702']\n{more}")).unwrap();
+        let web = format!("[web]\nlisten = ['{}:9702']\n", cluster.address(*node));
+        cluster.rewrite(*node, |file| file + &accounts.concat() + &web + more);
     }
 }
 
@@ -182,9 +181,8 @@ type LacTask = Box<dyn FnOnce(&mut ConnectedLac) + Send>;
 
 impl LacThread {
     fn new(cluster: &TestCluster, node: u8, tunnel: u16) -> Self {
-        let (mut caller, (sender, steps)) =
-            (connect_lac(&cluster.address(node), tunnel), mpsc::channel::<LacTask>());
-        caller.until("the tunnel is up", |caller| caller.lac.established);
+        let mut caller = open_tunnel(cluster, node, tunnel);
+        let (sender, steps) = mpsc::channel::<LacTask>();
         thread::spawn(move || {
             loop {
                 match steps.try_recv() {

@@ -1,7 +1,6 @@
 //! Tests of `holdfast why`: every node explains why a subscriber is offline, even after the node that saw the
 //! cause has failed.
 
-use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::UdpSocket;
 use std::process::{Output, Stdio};
@@ -18,9 +17,9 @@ use holdfast_protocol::avp::VendorAvp;
 use holdfast_protocol::iana::VENDOR_ADSL_FORUM;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{POOL, SECRET, TestCluster, text};
+use crate::fixture::{POOL, SECRET, TestCluster};
 use crate::mock_radius::{MockRadius, SECRET as RADIUS_SECRET};
-use crate::test_lac::connect_lac;
+use crate::test_lac::{log_in, open_tunnel};
 
 /// The number of lines that go down together.
 const LINES: u16 = 6;
@@ -68,7 +67,7 @@ impl WhyCommandFixture {
 
     /// Starts a trace on node 2, and dials at node 1 until the trace contains all of `wanted`.
     fn assert_trace_contains(&self, query: &str, more: &[&str], wanted: &[&str], dial: impl Fn()) {
-        let mut trace = self.cluster.command(&["trace", query, "--for", "2m", "--config", "2.toml"]);
+        let mut trace = self.cluster.command_on(2, &["trace", query, "--for", "2m"]);
         trace.args(more);
         let mut trace = Process::start(trace.stdout(Stdio::piped()).stderr(Stdio::null()));
         let out = trace.child.stdout.take().expect("it is piped");
@@ -89,12 +88,10 @@ impl WhyCommandFixture {
 
     /// Waits until the output of `holdfast why` on `node` contains all of `words`.
     fn until_why_contains(&self, node: u8, query: &str, words: &[&str]) {
-        let config = format!("{node}.toml");
         let mut printed = String::new();
         let what = format!("node {node} reports for {query}: {words:?}");
         self.cluster.until(&what, || {
-            let output = self.cluster.holdfast(&["why", query, "--config", &config]);
-            printed = text(&output.stdout) + &text(&output.stderr);
+            printed = self.cluster.printed(node, &["why", query]);
             assert!(!printed.contains('\u{1b}'), "{printed:?}");
             let found = words.iter().all(|word| printed.contains(word));
             if !found {
@@ -105,12 +102,6 @@ impl WhyCommandFixture {
     }
 }
 
-fn online(caller: &mut ConnectedLac, call: u16) -> SessionId {
-    let call = caller.place_call(call);
-    caller.until("the subscriber is online", |caller| caller.lac.call(call).client.is_up());
-    call
-}
-
 #[test]
 fn every_node_explains_why_a_subscriber_is_offline() {
     let cluster = TestCluster::new();
@@ -118,15 +109,13 @@ fn every_node_explains_why_a_subscriber_is_offline() {
     let held = format!("{UNPAID_USER}address = \"100.64.0.77\"\npolicy = \"unpaid\"\n");
     for node in 1..=3 {
         cluster.configure(node, &[1, 2, 3], POOL, &sections(&server, &cluster));
-        let file = cluster.path(&format!("{node}.toml"));
-        let written = fs::read_to_string(&file).expect("written");
         let short_timeout = "[ppp]\nsetup_timeout = \"5s\"\n";
-        let written = written.replace("[ppp]\n", short_timeout).replace(UNPAID_USER, &held);
         // Append this pool after the one that all other users get.
-        fs::write(&file, written + TINY_POOL).expect("written");
+        cluster.rewrite(node, |file| {
+            file.replace("[ppp]\n", short_timeout).replace(UNPAID_USER, &held) + TINY_POOL
+        });
     }
-    let check = cluster.holdfast(&["check", "--config", "1.toml"]);
-    assert!(check.status.success(), "{}", text(&check.stderr));
+    cluster.succeed(1, &["check"]);
     let [first, _second, _third] = cluster.start_three();
     let fixture = WhyCommandFixture { cluster };
 
@@ -143,13 +132,12 @@ fn every_node_explains_why_a_subscriber_is_offline() {
     assert!(!fixture.call("ada", "pw", SECRET, "stranger-9").status.success());
     assert!(!fixture.call("ada", "pw", "another secret", "bng-2").status.success());
 
-    let mut caller = connect_lac(&fixture.cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(&fixture.cluster, 1, 1);
     let stalled = caller.place_call(100);
     caller.until("it authenticates", |caller| caller.lac.call(stalled).client.pap_requests > 0);
     caller.silent = Some(stalled);
     for call in 1..=LINES {
-        online(&mut caller, call);
+        log_in(&mut caller, call);
     }
     fixture.until_why_contains(2, &(1 << 8 | 1).to_string(), &["has been online since", "100.64.0."]);
     fixture.until_why_contains(
@@ -158,11 +146,7 @@ fn every_node_explains_why_a_subscriber_is_offline() {
         &["has been online", "walled garden because of the policy unpaid", "walled-garden"],
     );
     refused("twin@isp.example", "pw");
-    let query = |command: &[&str]| {
-        let output = fixture.cluster.holdfast(&[command, &["--config", "2.toml"]].concat());
-        assert!(output.status.success(), "{}", text(&output.stderr));
-        text(&output.stdout)
-    };
+    let query = |command: &[&str]| fixture.cluster.succeed(2, command);
     let oldest = query(&["sessions", "--find", "LAC-1", "--sort", "age", "--top", "3"]);
     // The unresponsive call is among the three oldest if a second has passed during the other logins.
     assert_eq!(oldest.matches(" 030").count(), 3, "{oldest}");
@@ -170,7 +154,7 @@ fn every_node_explains_why_a_subscriber_is_offline() {
     let id = unpaid.lines().nth(1).and_then(|line| line.split(' ').next());
     let whole = query(&["session", id.expect("the session exists")]);
     assert!(whole.contains("unpaid") && whole.contains("lac-1 at 127."), "{whole}");
-    let last = online(&mut caller, LINES + 1);
+    let last = log_in(&mut caller, LINES + 1);
     let last_user = (1 << 8 | (LINES + 1)).to_string();
     fixture.until_why_contains(2, &last_user, &["has been online"]);
     assert!(query(&["disconnect", "--user", &last_user]).contains("disconnected 1 session of"));
@@ -194,9 +178,8 @@ fn every_node_explains_why_a_subscriber_is_offline() {
     for call in 1..=LINES {
         caller.hang_up(call);
     }
-    let mut other = connect_lac(&fixture.cluster.address(1), 2);
-    other.until("the other tunnel is up", |other| other.lac.established);
-    online(&mut other, 1);
+    let mut other = open_tunnel(&fixture.cluster, 1, 2);
+    log_in(&mut other, 1);
     other.hang_up(1);
     let off = (2 << 8 | 1).to_string();
     let printed: [(&str, &[&str]); 12] = [
@@ -287,11 +270,10 @@ fn why_command_includes_diagnostics_from_other_nodes() {
         "[aaa]\nlocal = \"first\"\n[[radius]]\naddress = \"{address}\"\nauth_port = {port}\nacct_port = 0\nsecret = \"{RADIUS_SECRET}\"\n{}",
         users.concat()
     );
-    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &sections));
+    cluster.configure_three(&sections);
     let _nodes = cluster.start_three();
     let fixture = WhyCommandFixture { cluster };
-    let mut caller = connect_lac(&fixture.cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(&fixture.cluster, 1, 1);
     let [ann, ..] = [(1, "ann@a"), (2, "ann@b"), (3, "joanna@a")].map(|(call, user)| {
         let call = dial(&mut caller, call, user);
         caller.until("it is online", |caller| caller.lac.call(call).client.is_up());
@@ -315,7 +297,7 @@ fn why_command_includes_diagnostics_from_other_nodes() {
     caller.step();
     caller.send_to(&fixture.cluster.address(1));
     fixture.until_why_contains(2, "ann@a", &["1 packet dropped by the source address check"]);
-    let shown = text(&fixture.cluster.holdfast(&["session", "ann@a", "--config", "2.toml"]).stdout);
+    let shown = fixture.cluster.stdout(2, &["session", "ann@a"]);
     for wanted in ["olt-3 pon 1/1", "DEU.X.1", "100 Mbit/s down", "(source_address)"] {
         assert!(shown.contains(wanted), "{shown}");
     }

@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 
 use super::*;
 use crate::coa::CoaClient;
-use crate::fixture::text;
+use crate::mock_radius::SECRET;
 
 const ADDRESSES: &str = "100.64.0.9+2001:db8:1::/56+2001:db8:1::/64";
 
@@ -20,16 +20,12 @@ fn line(name: &str, policy: &str, group: &str) -> String {
 }
 
 fn start() -> TwoLacFixture {
-    let cluster = TestCluster::new();
-    let sections = format!(
+    TwoLacFixture::with_coa(
         "[login]\nduplicate = 'refuse'\n[[policy]]\nname = 'plain'\n\
          [[policy]]\nname = 'primary'\nmulti_line = 'backup'\n\
          [[policy]]\nname = 'backup'\nmulti_line = 'backup'\nmetric = 10\n\
-         [[policy]]\nname = 'idle'\nidle_timeout = '10s'\n\
-         [coa]\nlisten = ['NODE:3799']\n[[coa_client]]\naddress = '{}'\nsecret = '{SECRET}'\n",
-        cluster.address(0)
-    );
-    TwoLacFixture::with_sections(cluster, "replace-same-user", &sections)
+         [[policy]]\nname = 'idle'\nidle_timeout = '10s'\n",
+    )
 }
 
 impl TwoLacFixture {
@@ -43,7 +39,7 @@ impl TwoLacFixture {
 
     /// Runs a command on node 3, at which no LAC's packets arrive.
     pub(super) fn run(&self, command: &[&str]) -> String {
-        text(&self.cluster.holdfast(&[command, &["--config", "3.toml"]].concat()).stdout)
+        self.cluster.stdout(3, command)
     }
 
     /// Waits until the lines of `user`'s customer have these roles, in the order of their metrics.
@@ -108,7 +104,7 @@ fn only_the_lines_of_one_customer_share_addresses() {
     bed.until_roles(&users[0], &[]);
     let stranger = bed.dial(1, &strangers[0]);
     assert!(bed.is_up(lines[0]) && !bed.is_up(stranger));
-    assert_eq!(bed.counter_sum("prefix_pool_exhausted_total"), 0);
+    assert_eq!(bed.cluster.counter_sum("prefix_pool_exhausted_total"), 0);
     bed.assert_no_login_was_repeated();
 }
 
@@ -167,5 +163,5 @@ fn standby_line_is_idle_only_if_the_line_at_another_node_is_idle_too() {
     }
     assert!(bed.is_up(standby));
     bed.until_cleared(standby);
-    assert_eq!(bed.counter_sum("sessions_idle_total"), 3);
+    assert_eq!(bed.cluster.counter_sum("sessions_idle_total"), 3);
 }

@@ -38,18 +38,12 @@ fn change_vendor_number(bed: &mut TwoLacFixture, vendor: u32, kind: u8, value: u
 
 #[test]
 fn sources_stay_true_through_a_reload_a_failover_coa_and_a_quota() {
-    let cluster = TestCluster::new();
-    let coa = format!(
-        "[coa]\nlisten = ['NODE:3799']\n[[coa_client]]\naddress = '{}'\nsecret = '{SECRET}'\n",
-        cluster.address(0)
-    );
-    let mut bed = TwoLacFixture::with_sections(cluster, "replace-same-user", &(coa + SECTIONS));
+    let mut bed = TwoLacFixture::with_coa(SECTIONS);
     let (_, call) = bed.dial(0, USER);
     for node in 1..=3 {
         let keys = "[aaa]\nquota_policy = 'slow'\ndefault_policy = 'plan'\n";
         bed.cluster.edit(node, |old| old.replace("'2M'", "'4M'").replace("[aaa]\n", keys));
-        let reload = bed.cluster.holdfast(&["reload", "--config", &format!("{node}.toml")]);
-        assert!(reload.status.success(), "{reload:?}");
+        bed.cluster.succeed(node, &["reload"]);
     }
     bed.dial(1, "local");
     until_shown(

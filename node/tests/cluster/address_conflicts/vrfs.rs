@@ -9,19 +9,14 @@ use crate::fixture::text;
 const ADDRESS: &str = "100.64.0.9";
 
 fn start(more: &str) -> TwoLacFixture {
-    let cluster = TestCluster::new();
     let vrf = |(id, name)| {
         format!(
             "[[vrf]]\nname = '{name}'\nid = {id}\n[[pool]]\nname = '{name}'\nvrf = '{name}'\nprefixes = ['10.0.0.0/30']\n\
          [[policy]]\nname = '{name}'\nvrf = '{name}'\nmulti_line = 'backup'\n"
         )
     };
-    let sections = format!(
-        "{more}{}[coa]\nlisten = ['NODE:3799']\n[[coa_client]]\naddress = '{}'\nsecret = '{SECRET}'\n",
-        String::from_iter((1..).zip(["red", "blue"]).map(vrf)),
-        cluster.address(0)
-    );
-    TwoLacFixture::with_sections(cluster, "replace-same-user", &sections)
+    let vrfs = String::from_iter((1..).zip(["red", "blue"]).map(vrf));
+    TwoLacFixture::with_coa(&format!("{more}{vrfs}"))
 }
 
 /// The VRFs of the sessions and of the past calls that `why` finds.
@@ -58,7 +53,7 @@ fn each_vrf_assigns_its_own_addresses() {
     for change in ["id = 3", "id = 2\ndevice = 'other'", "id = 2\ntable = 7"] {
         std::fs::write(&file, config.replace("'blue'\nid = 2", &format!("'blue'\n{change}")))
             .expect("written");
-        let refusal = text(&bed.cluster.holdfast(&["reload", "--config", "3.toml"]).stderr);
+        let refusal = text(&bed.cluster.run(3, &["reload"]).stderr);
         assert!(refusal.contains("sessions still use the VRF \"blue\""), "{change}: {refusal}");
     }
 
@@ -120,12 +115,12 @@ fn a_realm_that_radius_has_not_seen_selects_no_vrf() {
         start("[login]\nstrip_realm = true\n[[realm]]\nname = 'firm'\nradius = ['default']\nvrf = 'red'\n");
     assert!(bed.cluster.log(1).contains(CAUSE), "at the start");
     for command in [&["check", "--elsewhere"][..], &["reload"]] {
-        let output = bed.cluster.holdfast(&[command, &["--config", "1.toml"]].concat());
+        let output = bed.cluster.run(1, command);
         let printed = text(&[output.stdout, output.stderr].concat());
         assert!(output.status.success() && printed.contains(CAUSE), "{command:?}: {printed}");
     }
     let calls = ["home@firm", "home", "branch+ip:vrf-id=red@firm"].map(|user| bed.dial(0, user));
     assert_eq!(calls.map(|call| bed.is_up(call)), [false, true, true]);
-    assert_eq!(bed.counter_sum("vrf_logins_rejected_total"), 1);
+    assert_eq!(bed.cluster.counter_sum("vrf_logins_rejected_total"), 1);
     bed.poll_until("the history has the cause", |bed| bed.run(&["why", "home@firm"]).contains(CAUSE));
 }

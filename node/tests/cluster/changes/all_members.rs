@@ -3,20 +3,19 @@
 use nix::sys::signal::Signal;
 
 use super::{dial, expect, service, session};
-use crate::fixture::{POOL, TestCluster, text};
+use crate::fixture::{TestCluster, text};
 use crate::mock_radius::MockRadius;
-use crate::test_lac::connect_lac;
+use crate::test_lac::{connect_lac, open_tunnel};
 
 #[test]
 fn all_members_apply_a_change_or_none_does() {
     let cluster = TestCluster::new();
     let radius = MockRadius::start(&cluster.address(0));
-    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &service(&radius)));
+    cluster.configure_three(&service(&radius));
     let [_first, _second, third] = cluster.start_three();
-    let edit = |node, old, new| cluster.node(node).edit_configuration(|file| file.replace(old, new)).unwrap();
+    let edit = |node, old, new| cluster.rewrite(node, |file| file.replace(old, new));
     let reloads = || [1, 2, 3].map(|node| cluster.counter(node, "reloads_total"));
-    let mut caller = connect_lac(&cluster.address(2), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(&cluster, 2, 1);
     // RADIUS gives the second user the rate that the policy has too.
     let users = ["of-policy", "of-radius+policy=10000/3000"];
     (1..).zip(users).for_each(|(call, user)| _ = dial(&cluster, &mut caller, call, user).unwrap());
@@ -55,7 +54,7 @@ fn all_members_apply_a_change_or_none_does() {
 fn apply_rates_counts_the_sessions_of_all_members_and_a_drain_is_quiet() {
     let cluster = TestCluster::new();
     let radius = MockRadius::start(&cluster.address(0));
-    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &service(&radius)));
+    cluster.configure_three(&service(&radius));
     let _nodes = cluster.start_three();
     let mut callers =
         Vec::from_iter((1..=7).map(|tunnel| connect_lac(&cluster.address(1 + tunnel % 3), tunnel.into())));
@@ -66,7 +65,7 @@ fn apply_rates_counts_the_sessions_of_all_members_and_a_drain_is_quiet() {
             .until("all are online", |caller| caller.lac.line.calls.values().all(|call| call.client.is_up()));
     }
     for node in 1..=3 {
-        cluster.node(node).edit_configuration(|file| file.replace("'10M'", "'20M'")).unwrap();
+        cluster.rewrite(node, |file| file.replace("'10M'", "'20M'"));
     }
     expect(&cluster, "reload --all --apply-rates", true, "175 online sessions got new rates");
 

@@ -6,6 +6,7 @@ use holdfast_lns::terminate_cause;
 
 use super::*;
 use crate::line_rate::session;
+use crate::test_lac::{open_tunnel, place_call_as};
 
 /// The IP bytes of a ping and its reply.
 const PING_BYTES: u64 = 2 * 32;
@@ -61,10 +62,7 @@ impl Subscriber {
     }
 
     fn until_shown(&mut self, words: &str) {
-        self.cluster.until(words, || {
-            self.line.poll();
-            text(&self.cluster.holdfast(&["why", USER, "--config", "2.toml"]).stdout).contains(words)
-        });
+        self.line.until(words, |_| self.cluster.stdout(2, &["why", USER]).contains(words));
     }
 
     /// Pings until the session ends. The Stop may lack the pings that a killed node has not reported.
@@ -130,8 +128,7 @@ mod long {
         for node in 1..=3 {
             let cluster = &subscriber.cluster;
             cluster.edit(node, |old| format!("{old}\n{policy}"));
-            let reload = cluster.holdfast(&["reload", "--config", &format!("{node}.toml")]);
-            assert!(reload.status.success(), "{reload:?}");
+            cluster.succeed(node, &["reload"]);
         }
         subscriber.until_shown("Quota: 37.5 KiB of 37.5 KiB left (total).");
         subscriber.ping_until(&[1, 2, 3], LIMIT);
@@ -151,19 +148,17 @@ fn unconfirmed_stops_are_deducted_from_the_next_quota() {
     let server = MockRadius::accepting_all(&cluster.address(0), |reply| {
         reply.vendor(vendor::MIKROTIK, 17, &((LIMIT * PING_BYTES) as u32).to_be_bytes());
     });
-    let file = cluster.path("1.toml");
-    let config = std::fs::read_to_string(&file).unwrap() + &crate::accounting::radius_section(&server);
-    std::fs::write(&file, config).unwrap();
+    cluster.rewrite(1, |file| file + &crate::accounting::radius_section(&server));
     let _daemon = cluster.start(1);
-    let why = || text(&cluster.holdfast(&["why", USER, "--config", "1.toml"]).stdout);
+    let why = || cluster.stdout(1, &["why", USER]);
     server.set_silent(true);
 
     let mut line = PingingLac::dial(&cluster, 1, false);
     let first = u64::from(line.ping_evenly(&cluster, &[1]));
     line.hang_up();
-    line.until_acknowledged(&cluster);
+    line.until_acknowledged();
     let mut line = PingingLac::dial(&cluster, 1, false);
-    let sessions = cluster.holdfast(&["sessions", "--json", "--config", "1.toml"]).stdout;
+    let sessions = cluster.run(1, &["sessions", "--json"]).stdout;
     let limit = ((LIMIT - first) * PING_BYTES).to_string();
     assert!(first > 0 && text(&sessions).contains(&limit), "{limit}: {}", text(&sessions));
 
@@ -171,10 +166,8 @@ fn unconfirmed_stops_are_deducted_from_the_next_quota() {
         line.ping_once(&cluster, &[1]);
         line.is_cleared()
     });
-    let mut lac = crate::test_lac::connect_lac(&cluster.address(1), 7);
-    lac.until("the tunnel is up", |caller| caller.lac.established);
-    let call = lac.place_call(1);
-    lac.lac.call(call).client = holdfast_ppp_client::Client::new(USER, 1);
+    let mut lac = open_tunnel(&cluster, 1, 7);
+    let call = place_call_as(&mut lac, 1, USER);
     lac.until("the login is refused", |caller| caller.lac.call(call).over);
     cluster.until("why names the cause", || why().contains("whose Stops RADIUS has not confirmed"));
 }

@@ -6,15 +6,15 @@ use holdfast_config::radius_attributes::dictionary::vendor::{MIKROTIK, WISPR};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
-use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 use time::{Duration, OffsetDateTime};
 
+use crate::coa::coa_section;
 use crate::fixture::TestCluster;
-use crate::mock_radius::{MockRadius, SECRET};
+use crate::mock_radius::MockRadius;
 use crate::switching::mocks::MockLns;
-use crate::switching::next_lns::{self, lac, request, until_why_contains};
-use crate::switching::sessions;
+use crate::switching::next_lns::{self, request, until_why_contains};
+use crate::test_lac::{open_tunnel, place_call_as, until_decided};
 
 const ACK: (Code, Option<u32>) = (Code::COA_ACK, None);
 const DAY_S: u64 = 86_400;
@@ -24,23 +24,15 @@ fn start(
     sections: &str,
     reply: impl Fn(&mut Builder) + Send + Sync + 'static,
 ) -> (MockRadius, Process) {
-    let (ip, own) = (cluster.address(0), cluster.address(4));
-    let radius = MockRadius::accepting_all(&ip, reply);
-    let sections = format!(
-        "{sections}\n[[radius]]\naddress = '{ip}'\nauth_port = {}\nacct_port = 0\nsecret = '{SECRET}'\n\
-         [coa]\nlisten = ['{own}:3799']\n[[coa_client]]\naddress = '{ip}'\nsecret = '{SECRET}'\n",
-        radius.access.port()
-    );
+    let radius = MockRadius::accepting_all(&cluster.address(0), reply);
+    let sections = format!("{sections}\n{}{}", radius.login_section(), coa_section(cluster, 4));
     (radius, next_lns::start(cluster, &sections))
 }
 
 /// Dials until the call is up or cleared.
 fn dial(caller: &mut ConnectedLac, number: u16, user: &str) -> SessionId {
-    let call = caller.place_call(number);
-    caller.lac.call(call).client = Client::new(user, number.into());
-    caller.until("the login is decided", |caller| {
-        caller.lac.call(call).client.is_up() || caller.lac.call(call).over
-    });
+    let call = place_call_as(caller, number, user);
+    until_decided(caller, call);
     call
 }
 
@@ -61,8 +53,9 @@ fn expiry_date_set_by_coa_survives_a_crash_and_a_new_session_timeout() {
                 reply.tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, endpoint.as_bytes());
             }
         });
-        let days_left = || Some(sessions(&cluster, 4)[0]["expires_in_seconds"].as_u64()?.div_ceil(DAY_S));
-        let mut caller = lac(&cluster);
+        let days_left =
+            || Some(cluster.json(4, &["sessions"])[0]["expires_in_seconds"].as_u64()?.div_ceil(DAY_S));
+        let mut caller = open_tunnel(&cluster, 4, 1);
         let call = caller.place_call(1);
         caller.until("the session has its date", |_| days_left() == Some(1));
         assert_eq!(request(&cluster, Code::COA_REQUEST, |b| expiring(b, Duration::days(30))), ACK);
@@ -88,7 +81,7 @@ fn coa_may_repeat_unchanged_attributes_and_omit_the_default_realm() {
     }
     let cluster = TestCluster::new();
     let _node = start(&cluster, "[login]\ndefault_realm = 'shop'", |reply| _ = plan(reply));
-    let mut caller = lac(&cluster);
+    let mut caller = open_tunnel(&cluster, 4, 1);
     let call = dial(&mut caller, 1, "257@shop");
     assert_eq!(request(&cluster, Code::COA_REQUEST, plan), ACK);
     assert_eq!(request(&cluster, Code::COA_REQUEST, |b| plan(b).text(attribute::FILTER_ID, "3M")), ACK);
@@ -96,7 +89,7 @@ fn coa_may_repeat_unchanged_attributes_and_omit_the_default_realm() {
         b.text(attribute::FILTER_ID, "9M").text(attribute::FRAMED_POOL, "unpaid")
     });
     assert_eq!(moved, (Code::COA_NAK, Some(401)));
-    assert_eq!(sessions(&cluster, 4)[0]["rate_down_bits_per_second"], 3_000_000);
+    assert_eq!(cluster.json(4, &["sessions"])[0]["rate_down_bits_per_second"], 3_000_000);
     assert_eq!(request(&cluster, Code::DISCONNECT_REQUEST, plan), (Code::DISCONNECT_ACK, None));
     caller.until("the session ends", |caller| caller.lac.call(call).over);
 }
@@ -107,7 +100,7 @@ fn user_name_with_or_without_the_default_realm_is_the_same_user() {
     for (rule, ended) in [("duplicate = 'refuse'", 1), ("duplicate = 'replace'", 0), (fixed, 0)] {
         let cluster = TestCluster::new();
         let _node = start(&cluster, &format!("[login]\ndefault_realm = 'shop'\n{rule}"), |_| {});
-        let mut caller = lac(&cluster);
+        let mut caller = open_tunnel(&cluster, 4, 1);
         let calls = [dial(&mut caller, 1, "ada@shop"), dial(&mut caller, 2, "Ada")];
         caller.until(rule, |caller| caller.lac.call(calls[ended]).over);
         let other = caller.lac.call(calls[1 - ended]);
@@ -129,12 +122,12 @@ mod long {
             reply.vendor(MIKROTIK, 15, &[0, 0, 0, 1]);
             reply.tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, endpoint.as_bytes());
         });
-        let limit = |at: usize| sessions(&cluster, 4)[0]["quota"]["limits"][at].clone();
-        let mut caller = lac(&cluster);
+        let limit = |at: usize| cluster.json(4, &["sessions"])[0]["quota"]["limits"][at].clone();
+        let mut caller = open_tunnel(&cluster, 4, 1);
         let call = caller.place_call(1);
         caller.until("the session has its quota", |_| limit(0)["limit_bytes"] == 1_u64 << 32);
         caller.until("the subscriber's frames are counted", |_| {
-            sessions(&cluster, 4)[0]["rx_octets"].as_u64() > Some(0)
+            cluster.json(4, &["sessions"])[0]["rx_octets"].as_u64() > Some(0)
         });
         drop(daemon);
         let _daemon = cluster.start(4);

@@ -8,10 +8,10 @@ use holdfast_lab::caller::ConnectedLac;
 use holdfast_ppp_client::Client;
 use holdfast_protocol::SessionId;
 
-use crate::coa::CoaClient;
+use crate::coa::{CoaClient, coa_section};
 use crate::fixture::{POOL, TestCluster};
 use crate::mock_radius::{MockRadius, SECRET, START, STOP};
-use crate::test_lac::connect_lac;
+use crate::test_lac::{connect_lac, open_tunnel, until_decided};
 
 const LAC: &str = r#"addresses = ["127.0.0.1/32"]
 outage_policy = "basic"
@@ -59,25 +59,20 @@ impl Bed {
     }
 
     fn start_with(cluster: TestCluster, members: &[u8], local: &str) -> Self {
-        let (host, server) = (cluster.address(0), MockRadius::start(&cluster.address(0)));
+        let server = MockRadius::start(&cluster.address(0));
         for &node in members {
+            let (radius, coa) = (server.section(), coa_section(&cluster, node));
             let more = format!(
-                "[aaa]\nlocal = {local:?}\n[[radius]]\naddress = {host:?}\nauth_port = {}\nacct_port = {}\n\
-                 secret = {SECRET:?}\ntest_user = \"test\"\ntest_password = \"test\"\n[coa]\nlisten = [\"{}:3799\"]\n\
-                 [[coa_client]]\naddress = {host:?}\nsecret = {SECRET:?}{SECTIONS}",
-                server.access.port(),
-                server.accounting.port(),
-                cluster.address(node)
+                "[aaa]\nlocal = {local:?}\n{radius}test_user = \"test\"\ntest_password = \"test\"\n{coa}{SECTIONS}"
             );
             cluster.configure(node, members, POOL, &more);
             let edit = |text: String| {
                 text.replace("host_name = \"*\"", LAC).replace("\"pap\"", "\"pap\", \"ms-chap-v2\"")
             };
-            cluster.node(node).edit_configuration(edit).expect("written");
+            cluster.rewrite(node, edit);
         }
         let daemons = if members.len() == 3 { cluster.start_three().into() } else { vec![cluster.start(1)] };
-        let mut lac = connect_lac(&cluster.address(1), 1);
-        lac.until("the tunnel is up", |lac| lac.lac.established);
+        let lac = open_tunnel(&cluster, 1, 1);
         Self { lac, daemons, server, cluster, node: 1 }
     }
 
@@ -88,9 +83,7 @@ impl Bed {
         let call = SessionId::new(number).expect("not zero");
         tunnel.calling_number = Some(format!("line-{number}").into());
         assert!(tunnel.place_call(now, call, number.into(), Client::full(user, password, number.into())));
-        self.lac.until("the login is decided", |lac| {
-            lac.lac.call(call).client.is_up() || lac.lac.call(call).over
-        });
+        until_decided(&mut self.lac, call);
         (!self.lac.lac.call(call).over).then_some(call)
     }
 

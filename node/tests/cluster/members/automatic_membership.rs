@@ -10,10 +10,7 @@ use crate::fixture::{POOL, TestCluster, member, text};
 fn configure(cluster: &TestCluster, nodes: &[u8], members: &[u8]) {
     for node in nodes {
         cluster.configure(*node, members, POOL, "automatic = true\n");
-        let file = cluster.path(&format!("{node}.toml"));
-        let written = fs::read_to_string(&file).expect("written");
-        let changed = written.replacen("[node]\n", "[node]\nreload_on_change = true\n", 1);
-        fs::write(&file, changed).expect("written");
+        cluster.rewrite(*node, |file| file.replacen("[node]\n", "[node]\nreload_on_change = true\n", 1));
     }
 }
 

@@ -20,7 +20,7 @@ fn expiring_certificate_causes_a_warning_and_is_renewed_by_a_reload() {
 
     let losses = || [1, 2].map(|node| cluster.log(node).matches("lost the connection").count());
     let at_start = losses();
-    let reload = || text(&cluster.holdfast(&["reload", "--config", "2.toml"]).stdout);
+    let reload = || cluster.stdout(2, &["reload"]);
     assert!(!reload().contains("certificate"));
     let issued = make(&["--replace", "--days", "20"]);
     assert!(issued.status.success(), "{}", text(&issued.stderr));
@@ -66,7 +66,7 @@ fn node_with_a_revoked_certificate_is_rejected_until_it_has_a_new_one() {
     let stolen = cluster.path("stolen.pem");
     fs::copy(cluster.path("pki/node-2.pem"), &stolen).expect("copied");
     let stolen = stolen.display().to_string();
-    let revoked = cluster.holdfast(&["cluster", "revoke", &stolen, "--config", "1.toml"]);
+    let revoked = cluster.run(1, &["cluster", "revoke", &stolen]);
     assert!(revoked.status.success(), "{}", text(&revoked.stderr));
     assert!(text(&revoked.stdout).contains("certificate of node 2 with SHA-256 fingerprint"), "{revoked:?}");
     for node in 1..=3 {
@@ -82,12 +82,12 @@ fn node_with_a_revoked_certificate_is_rejected_until_it_has_a_new_one() {
     let dir = cluster.path("pki").display().to_string();
     let issued = cluster.holdfast(&["cluster", "certificate", &dir, "--node", "2", "--replace"]);
     assert!(issued.status.success(), "{}", text(&issued.stderr));
-    let reloaded = cluster.holdfast(&["reload", "--config", "2.toml"]);
+    let reloaded = cluster.run(2, &["reload"]);
     assert!(text(&reloaded.stdout).contains("cluster.certificate: renewed"), "{reloaded:?}");
     let is_back = || (1..=3).all(|node| member(&cluster.status(node), 2, "state") == "alive");
     cluster.until("it is back", is_back);
     assert!(!cluster.status(2)["warnings"].to_string().contains("revoked"));
 
-    let wrong = cluster.holdfast(&["cluster", "revoke", "nowhere.pem", "--config", "1.toml"]);
+    let wrong = cluster.run(1, &["cluster", "revoke", "nowhere.pem"]);
     assert!(text(&wrong.stderr).contains("nowhere.pem"), "{wrong:?}");
 }

@@ -42,39 +42,35 @@ fn a_token_that_is_revoked_on_two_of_three_members_is_reported() {
 fn stop_record_waits_while_no_member_has_its_server_group() {
     let cluster = TestCluster::new();
     let server = MockRadius::start(&cluster.address(0));
-    for node in 1..=3 {
-        cluster.configure(node, &[1, 2, 3], POOL, &format!("{}group = \"old\"\n", radius_section(&server)));
-    }
+    cluster.configure_three(&format!("{}group = \"old\"\n", radius_section(&server)));
     let _daemons = cluster.start_three();
     let rename = |node, from: &str, to: &str| {
         cluster.edit(node, |text| text.replace(&format!("\"{from}\""), &format!("\"{to}\"")))
     };
-    let sum = |name| (1..=3).map(|node| cluster.counter(node, name)).sum::<u64>();
     cluster.retry_on_leader(1, &["drain", "3"]);
 
     let mut line = PingingLac::dial(&cluster, 1, false);
-    wait_for_records(&cluster, &mut line, &server, START, 1);
+    wait_for_records(&mut line, &server, START, 1);
     (1..=2).for_each(|node| rename(node, "old", "new"));
     let pings = line.ping_evenly(&cluster, &[1, 2, 3]);
     line.hang_up();
-    let stops = wait_for_records(&cluster, &mut line, &server, STOP, 1);
+    let stops = wait_for_records(&mut line, &server, STOP, 1);
     assert_eq!(stops[0].number(INPUT_PACKETS), Some(pings));
-    cluster.until("node 3 has sent it", || sum("accounting_relayed_total") > 0);
-    assert_eq!(sum("accounting_no_server_total"), 0);
+    cluster.until("node 3 has sent it", || cluster.counter_sum("accounting_relayed_total") > 0);
+    assert_eq!(cluster.counter_sum("accounting_no_server_total"), 0);
 
     let starts = server.records(START).len();
     let mut line = PingingLac::dial(&cluster, 1, false);
-    wait_for_records(&cluster, &mut line, &server, START, starts + 1);
+    wait_for_records(&mut line, &server, START, starts + 1);
     (1..=2).for_each(|node| rename(node, "new", "old"));
     line.hang_up();
-    cluster.until("a problem names the missing group", || {
-        line.poll();
+    line.until("a problem names the missing group", |_| {
         (1..=3).any(|node| has_condition(&cluster, node, "records_without_server"))
     });
     let stops = server.records(STOP).len();
     rename(3, "old", "new");
-    wait_for_records(&cluster, &mut line, &server, STOP, stops + 1);
-    assert_eq!(sum("unfit_total"), 0, "a rolling change moves nothing");
+    wait_for_records(&mut line, &server, STOP, stops + 1);
+    assert_eq!(cluster.counter_sum("unfit_total"), 0, "a rolling change moves nothing");
     assert!(!cluster.logs().contains(SECRET));
 }
 
@@ -82,20 +78,16 @@ fn stop_record_waits_while_no_member_has_its_server_group() {
 fn pending_record_outlasts_a_time_without_accounting() {
     let cluster = TestCluster::new();
     let server = MockRadius::start(&cluster.address(0));
-    let configure = |radius: &str| (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, radius));
-    configure(&radius_section(&server));
+    cluster.configure_three(&radius_section(&server));
     let daemons = cluster.start_three();
     let mut line = PingingLac::dial(&cluster, 1, false);
-    wait_for_records(&cluster, &mut line, &server, START, 1);
+    wait_for_records(&mut line, &server, START, 1);
     server.set_silent(true);
     line.hang_up();
     let is_old = std::time::Instant::now() + std::time::Duration::from_secs(5);
-    cluster.until("the Stop has waited", || {
-        line.poll();
-        std::time::Instant::now() > is_old
-    });
+    line.until("the Stop has waited", |_| std::time::Instant::now() > is_old);
     stop_all(daemons, Signal::SIGKILL);
-    configure(
+    cluster.configure_three(
         &radius_section(&server)
             .replace(&format!("acct_port = {}", server.accounting.port()), "acct_port = 0"),
     );
@@ -105,6 +97,6 @@ fn pending_record_outlasts_a_time_without_accounting() {
     let stops = server.records(STOP).len();
     server.set_silent(false);
     let port = format!("acct_port = {}", server.accounting.port());
-    (1..=3).for_each(|node| cluster.edit(node, |text| text.replace("acct_port = 0", &port)));
+    cluster.edit_three(|text| text.replace("acct_port = 0", &port));
     cluster.until("the Stop is delivered", || server.records(STOP).len() > stops && !is_reported());
 }

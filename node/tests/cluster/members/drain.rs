@@ -10,15 +10,14 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::fixture::{CALLS, TestCluster, member, others, text};
-use crate::test_lac::connect_lac;
+use crate::test_lac::open_tunnel;
 
 /// How often the test is repeated on a machine that is too busy to finish PPP within three seconds.
 const ATTEMPTS: usize = 10;
 
 /// A LAC whose tunnel belongs to a node, with a subscriber who is online.
 fn caller(cluster: &TestCluster, node: u8) -> ConnectedLac {
-    let mut caller = connect_lac(&cluster.address(node), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(cluster, node, 1);
     let first = caller.place_call(1);
     until_up(&mut caller, first);
     caller
@@ -42,8 +41,7 @@ fn begin_call(caller: &mut ConnectedLac, call: u16) -> SessionId {
 
 /// Starts `holdfast cluster drain` for `node` on the node `via`.
 fn drain(cluster: &TestCluster, via: u8, node: u8) -> Child {
-    let (file, node) = (format!("{via}.toml"), node.to_string());
-    let mut command = cluster.command(&["cluster", "drain", &node, "--json", "--config", &file]);
+    let mut command = cluster.command_on(via, &["cluster", "drain", &node.to_string(), "--json"]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("started")
 }
 
@@ -201,8 +199,7 @@ fn call_gets_another_address_after_a_conflict_right_after_a_handover() {
     let mut earlier = caller(&cluster, 1);
     let address = earlier.lac.first().client.address();
     // Another LAC, with a subscriber of the same name.
-    let mut caller = connect_lac(&cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(&cluster, 1, 1);
     let first = begin_call(&mut caller, 2);
     let drain = drain(&cluster, 2, 1);
     until_idle_groups_have_moved(&cluster, &mut caller, 1);
@@ -267,8 +264,7 @@ fn planned_restart_returns_the_groups_after_a_failover_but_not_after_a_drain() {
     let cluster = TestCluster::new();
     let [_one, _two, three] = cluster.start_three();
     let stop_in_turn = |daemon: Process| {
-        let stopped = cluster.holdfast(&["shutdown", "--in-turn", "--config", "3.toml"]);
-        assert!(stopped.status.success(), "{}", text(&stopped.stderr));
+        cluster.succeed(3, &["shutdown", "--in-turn"]);
         drop(daemon);
         ["stopped-in-turn", "stopped-empty"].map(|marker| cluster.path("3").join(marker).exists())
     };

@@ -71,9 +71,7 @@ fn write_tables_of_three(cluster: &TestCluster, version: u32) {
 
 pub(crate) fn standalone() -> TestCluster {
     let cluster = TestCluster::new();
-    let mut config = fs::read_to_string(cluster.path("1.toml")).unwrap();
-    config.replace_range(config.find("\n[cluster]").unwrap()..config.find("\n[[pool]]").unwrap(), "");
-    fs::write(cluster.path("1.toml"), config).unwrap();
+    cluster.make_standalone(1);
     cluster
 }
 
@@ -82,7 +80,7 @@ pub(crate) fn standalone() -> TestCluster {
 fn until_pending(cluster: &TestCluster, node: u8, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
     let mut status = Value::Null;
     cluster.until(what, || {
-        let output = cluster.holdfast(&["status", "--json", "--config", &format!("{node}.toml")]);
+        let output = cluster.run(node, &["status", "--json"]);
         status = serde_json::from_slice(&output.stdout).unwrap_or_default();
         output.status.success() && is_wanted(&status["finalization"])
     });
@@ -109,7 +107,7 @@ fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
     run_previous_release(&cluster);
     let daemon = cluster.start(1);
     until_pending(&cluster, 1, "time is counted", |it| counted_s(it) > Some(6));
-    let status = text(&cluster.holdfast(&["status", "--config", "1.toml"]).stdout);
+    let status = cluster.stdout(1, &["status"]);
     assert!(status.contains("automatic finalization at"), "{status}");
     daemon.stop(Signal::SIGKILL);
 
@@ -232,7 +230,7 @@ fn new_cluster_is_finalized_even_if_nodes_restart_before_all_are_up() {
     [1, 2].into_iter().for_each(|node| until_reason(&cluster, node, "node 3 does not answer"));
     drop(founders);
     let first_two = start_two();
-    let status = text(&cluster.holdfast(&["status", "--config", "1.toml"]).stdout);
+    let status = cluster.stdout(1, &["status"]);
     assert!(
         status.contains("waits until every member has started") && !status.contains("rollback"),
         "{status}"
@@ -246,7 +244,7 @@ fn new_cluster_is_finalized_even_if_nodes_restart_before_all_are_up() {
 #[test]
 fn check_command_lists_no_key_of_the_previous_release_as_an_obstacle_to_a_rollback() {
     let cluster = standalone();
-    let mut check = cluster.command(&["check", "--rollback", "--config", "1.toml"]);
+    let mut check = cluster.command_on(1, &["check", "--rollback"]);
     let output = check.env("HOLDFAST_ACCOUNTING__STOP_FAILED_LOGINS", "true").output().unwrap();
     let printed = text(&output.stdout);
     assert!(output.status.success() && !printed.contains("remove this key"), "{output:?}");

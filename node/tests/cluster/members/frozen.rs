@@ -13,21 +13,20 @@ use serde_json::Value;
 
 use crate::fixture::{POOL, TestCluster, member, text};
 use crate::single_call_lac::SingleCallLac;
-use crate::test_lac::connect_lac;
+use crate::test_lac::open_tunnel;
 
 /// Starts a node whose session table panics on the call that [`trigger`] places. `stage` says where: in
 /// `apply` (applying the log entry) or in `derive` (updating the state derived from the table).
 pub(crate) fn start_faulty(cluster: &TestCluster, node: u8, stage: &str) -> Process {
     let log = File::create(cluster.path(&format!("{node}.log"))).expect("a log");
-    let mut command = cluster.command(&["run", "--config", &format!("{node}.toml")]);
+    let mut command = cluster.command_on(node, &["run"]);
     command.env(VARIABLE, format!("{stage}:513"));
     Process::start(command.stdout(Stdio::null()).stderr(log))
 }
 
 /// Places the call that causes the panic at node 1, and waits until `nodes` have panicked.
 pub(crate) fn trigger(cluster: &TestCluster, nodes: &[u8]) -> ConnectedLac {
-    let mut caller = connect_lac(&cluster.address(1), 2);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(cluster, 1, 2);
     caller.place_call(1);
     caller.until("the tables have panicked", |_| {
         nodes.iter().all(|node| cluster.log(*node).contains("internal error (panic)"))
@@ -63,7 +62,7 @@ fn get(cluster: &TestCluster, node: u8, path: &str) -> String {
 
 /// The output of a command, or its error message.
 fn run(cluster: &TestCluster, node: u8, command: &[&str]) -> Result<String, String> {
-    let output = cluster.holdfast(&[command, &["--config", &format!("{node}.toml")]].concat());
+    let output = cluster.run(node, command);
     output.status.success().then(|| text(&output.stdout)).ok_or_else(|| text(&output.stderr))
 }
 
@@ -114,7 +113,7 @@ fn check_failed_start(cluster: &TestCluster, stage: &str, position: &str) {
 }
 
 fn stop_in_turn(cluster: &TestCluster, node: u8) -> Process {
-    let mut command = cluster.command(&["shutdown", "--in-turn", "--config", &format!("{node}.toml")]);
+    let mut command = cluster.command_on(node, &["shutdown", "--in-turn"]);
     let log = File::create(cluster.path("turn.log")).expect("a log");
     Process::start(command.stdout(Stdio::null()).stderr(log))
 }
@@ -145,7 +144,7 @@ fn all_members_freeze_and_are_restarted_one_by_one_without_the_bug() {
     assert_contains(&get(&cluster, 1, "/ready"), "503");
     assert_eq!([stop_in_turn(&cluster, 2), second].map(Process::end), [Some(0); 2]);
 
-    let refused = cluster.holdfast(&["shutdown", "--config", "3.toml"]);
+    let refused = cluster.run(3, &["shutdown"]);
     assert_contains(&text(&refused.stderr), "Start the other members first");
     let last_stop = stop_in_turn(&cluster, 3);
     cluster.until("the last node waits", || {

@@ -11,7 +11,7 @@ fn maintenance_outlasts_restarts_and_is_refused_where_it_would_cost_the_quorum()
     for node in 1..=3 {
         let name =
             |file: String| file.replace("[[member]]\nid = 3\n", "[[member]]\nid = 3\nname = 'lns-c'\n");
-        cluster.node(node).edit_configuration(name).unwrap();
+        cluster.rewrite(node, name);
     }
     let nodes = cluster.start_three();
     let mut line = PingingLac::dial(&cluster, 3, false);
@@ -46,13 +46,11 @@ fn maintenance_outlasts_restarts_and_is_refused_where_it_would_cost_the_quorum()
 
     stop_all(nodes, Signal::SIGKILL);
     let _others = [1, 2].map(|node| cluster.start(node));
-    let problems = || text(&cluster.holdfast(&["problems", "--config", "1.toml"]).stdout);
+    let problems = || cluster.stdout(1, &["problems"]);
     cluster.until("the absence is explained", || problems().contains("node 3 is in maintenance and is down"));
     assert!(!problems().contains("node 3 is unresponsive"), "{}", problems());
     let _third = cluster.start(3);
-    cluster.until("the node knows its state", || {
-        text(&cluster.holdfast(&["status", "--config", "3.toml"]).stdout).contains("in maintenance")
-    });
+    cluster.until("the node knows its state", || cluster.stdout(3, &["status"]).contains("in maintenance"));
     assert!(is_out(3));
 
     let (is_done, status) = order(3, &["maintenance", "3", "--end"]);

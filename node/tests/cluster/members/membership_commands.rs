@@ -13,21 +13,19 @@ fn removed_node_reports_its_removal_and_can_be_added_again() {
     let [removed, via] = *others(leader) else { panic!("expected three nodes") };
     let id = removed.to_string();
     // Run the command on a follower.
-    let done = cluster.cluster(via, &["remove", &id]);
-    assert!(done.status.success(), "{}", text(&done.stderr));
+    cluster.succeed(via, &["cluster", "remove", &id]);
     assert_ne!(member(&cluster.status(via), removed, "membership"), "voter");
     let again = cluster.cluster(via, &["remove", &id]);
     assert!(text(&again.stderr).contains(&format!("node {id} is not a member")), "{again:?}");
 
     let expected = "this node was removed from the cluster";
     cluster.until("it knows", || cluster.status(removed)["warnings"].to_string().contains(expected));
-    let status = cluster.holdfast(&["status", "--config", &format!("{removed}.toml")]);
+    let status = cluster.run(removed, &["status"]);
     assert!(text(&status.stdout).contains(expected), "{status:?}");
     cluster.until("the node logs its removal", || cluster.log(removed).contains(expected));
 
     // The node rejoins without a restart.
-    let done = cluster.cluster(via, &["add", &id]);
-    assert!(done.status.success(), "{}", text(&done.stderr));
+    cluster.succeed(via, &["cluster", "add", &id]);
     cluster.until("the node knows that it is a voter again", || {
         let status = cluster.status(removed);
         member(&status, removed, "membership") == "voter"
@@ -40,8 +38,7 @@ fn removed_node_reports_its_removal_and_can_be_added_again() {
     let _third = cluster.start(removed);
     cluster.until("it waits to be added", || cluster.log(removed).contains("waiting to be added"));
     for command in [&["cluster", "status"][..], &["sessions"], &["reload"]] {
-        let file = format!("{removed}.toml");
-        let answer = cluster.holdfast(&[command, &["--config", &file]].concat());
+        let answer = cluster.run(removed, command);
         let stderr = text(&answer.stderr);
         assert_eq!(answer.status.code(), Some(1), "{answer:?}");
         assert!(

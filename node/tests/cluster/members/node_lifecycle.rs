@@ -63,9 +63,7 @@ fn different_pools_prevent_a_start_and_different_secrets_cause_a_warning() {
     assert!(logged.contains("node 3 has different pools"), "{logged}");
 
     cluster.configure(3, &[1, 2, 3], POOL, "");
-    let file = cluster.path("3.toml");
-    let other = fs::read_to_string(&file).expect("written above").replace("hunter2", "hunter3");
-    fs::write(file, other).expect("written");
+    cluster.rewrite(3, |file| file.replace("hunter2", "hunter3"));
     let _third = cluster.start(3);
     // The wait succeeds whether or not node 3 returned before the others took over its tunnel groups.
     cluster.until_all_groups_owned(3, &[1, 2, 3]);
@@ -79,8 +77,7 @@ fn different_pools_prevent_a_start_and_different_secrets_cause_a_warning() {
     assert!(!shown.contains("hunter") && !cluster.logs().contains("hunter"));
 
     cluster.configure(3, &[1, 2, 3], POOL, "");
-    let reload = cluster.holdfast(&["reload", "--config", "3.toml"]);
-    assert!(reload.status.success(), "{}", text(&reload.stderr));
+    cluster.succeed(3, &["reload"]);
     cluster.until("after a reload they agree", || !named(1, 3) && !named(2, 3) && !named(3, 1));
 }
 
@@ -115,7 +112,7 @@ fn members_can_be_added_and_removed() {
     let cluster = TestCluster::new();
     let daemons = cluster.start_three();
     cluster.configure(1, &[1, 2, 4], POOL, "");
-    let refused = cluster.holdfast(&["reload", "--config", "1.toml"]);
+    let refused = cluster.run(1, &["reload"]);
     assert!(!refused.status.success(), "{refused:?}");
     let output = text(&refused.stderr);
     assert!(output.contains("node 3 is still a member of the cluster"), "{output}");
@@ -123,7 +120,7 @@ fn members_can_be_added_and_removed() {
     assert_eq!(cluster.status(1)["nodes"].as_array().map(Vec::len), Some(3));
     let reload = |node: u8, members: &[u8], expected: &str| {
         cluster.configure(node, members, POOL, "");
-        let reload = cluster.holdfast(&["reload", "--config", &format!("{node}.toml")]);
+        let reload = cluster.run(node, &["reload"]);
         let output = text(&reload.stdout);
         assert!(output.contains(expected) && !output.contains("needs a restart"), "{reload:?}");
     };
@@ -160,8 +157,7 @@ fn members_can_be_added_and_removed() {
     // Ask the leader to remove itself. It transfers the leadership first.
     let leader = cluster.leader(1);
     let rest = others(leader);
-    let removed = cluster.cluster(leader, &["remove", &leader.to_string()]);
-    assert!(removed.status.success(), "{}", text(&removed.stderr));
+    cluster.succeed(leader, &["cluster", "remove", &leader.to_string()]);
     cluster.until_all_groups_owned(rest[0], &rest);
     drop(daemons);
 }
@@ -187,8 +183,7 @@ fn node_that_lost_its_disk_can_be_replaced_as_its_log_advises() {
             member(&cluster.status(*node), lost, "membership") == "none"
         });
         cluster.configure(*node, &members, POOL, "");
-        let reload = cluster.holdfast(&["reload", "--config", &format!("{node}.toml")]);
-        assert!(reload.status.success(), "{}", text(&reload.stderr));
+        cluster.succeed(*node, &["reload"]);
     }
     cluster.configure(4, &members, POOL, "join = true");
     daemons.push(cluster.start(4));
@@ -209,8 +204,7 @@ fn rebalance_waits_for_a_member_that_pauses_briefly() {
     daemon.signal(Signal::SIGSTOP).expect("it runs");
     cluster.until_all_groups_owned(leader, &others(paused));
 
-    let config = format!("{leader}.toml");
-    let rebalance = Process::start(&mut cluster.command(&["cluster", "rebalance", "--config", &config]));
+    let rebalance = Process::start(&mut cluster.command_on(leader, &["cluster", "rebalance"]));
     cluster.until("the command has arrived", || cluster.log(leader).contains("rebalance"));
     daemon.signal(Signal::SIGCONT).expect("it runs");
     assert_eq!(rebalance.end(), Some(0));
@@ -221,11 +215,11 @@ fn rebalance_waits_for_a_member_that_pauses_briefly() {
 fn empty_nodes_wait_for_a_member_with_data_and_then_join_it() {
     let cluster = crate::members::finalize::standalone();
     let standalone = cluster.start(1);
-    cluster.until("the node runs", || cluster.holdfast(&["status", "--config", "1.toml"]).status.success());
-    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, ""));
+    cluster.until("the node runs", || cluster.run(1, &["status"]).status.success());
+    cluster.configure_three("");
     let _empty = [2, 3].map(|node| cluster.start(node));
     let says = |node: u8, words: &str| {
-        let status = cluster.holdfast(&["status", "--config", &format!("{node}.toml")]);
+        let status = cluster.run(node, &["status"]);
         String::from_utf8_lossy(&status.stderr).contains(words)
     };
     cluster

@@ -12,9 +12,7 @@ use crate::fixture::{POOL, TestCluster, member, others, stop_all, text};
 use crate::single_call_lac::SingleCallLac;
 
 fn recover(cluster: &TestCluster, node: u8, more: &[&str]) -> std::process::Output {
-    let file = format!("{node}.toml");
-    let args = [&["cluster", "recover", "--config", &file], more].concat();
-    cluster.holdfast(&args)
+    cluster.cluster(node, &[&["recover"], more].concat())
 }
 
 #[test]
@@ -28,10 +26,7 @@ fn recovered_node_serves_all_sessions_and_lost_nodes_can_rejoin() {
     own.until_up();
     let mut theirs = SingleCallLac::dial(&cluster, lost[0], 2);
     theirs.until_up();
-    let sessions = || {
-        let listed = cluster.holdfast(&["sessions", "--config", &format!("{survivor}.toml")]);
-        text(&listed.stdout)
-    };
+    let sessions = || cluster.stdout(survivor, &["sessions"]);
     cluster.until("the survivor knows both", || sessions().contains("257") && sessions().contains("513"));
 
     let running = recover(&cluster, survivor, &["--force"]);

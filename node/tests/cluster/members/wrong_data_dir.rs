@@ -21,14 +21,6 @@ fn start_three_and_stop_third(cluster: &TestCluster) -> Vec<Process> {
     daemons
 }
 
-fn make_third_standalone(cluster: &TestCluster) {
-    let file = cluster.path("3.toml");
-    let text = fs::read_to_string(&file).expect("written");
-    let (before, rest) = text.split_once("[cluster]").expect("its section");
-    let (_, after) = rest.split_once("[[pool]]").expect("its section");
-    fs::write(file, format!("{before}[[pool]]{after}")).expect("written");
-}
-
 #[test]
 fn data_dir_of_a_standalone_node_is_refused_in_a_cluster() {
     let cluster = TestCluster::new();
@@ -36,7 +28,7 @@ fn data_dir_of_a_standalone_node_is_refused_in_a_cluster() {
     let term = cluster.status(1)["term"].clone();
     let (own, backup) = (cluster.path("3"), cluster.path("3-aside"));
     fs::rename(&own, &backup).expect("moved");
-    make_third_standalone(&cluster);
+    cluster.make_standalone(3);
     let single = cluster.start(3);
     cluster.until("the node runs standalone", || cluster.log(3).contains(" ready "));
     single.stop(Signal::SIGTERM);
@@ -59,7 +51,7 @@ fn data_dir_of_a_standalone_node_is_refused_in_a_cluster() {
 fn data_dir_of_a_member_is_refused_on_a_standalone_node() {
     let cluster = TestCluster::new();
     let _daemons = start_three_and_stop_third(&cluster);
-    make_third_standalone(&cluster);
+    cluster.make_standalone(3);
     let log = expect_failed_start(&cluster);
     assert!(
         log.contains("cluster of nodes 1, 2, 3, but the configuration has no [cluster] section"),

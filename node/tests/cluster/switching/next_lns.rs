@@ -1,9 +1,7 @@
 //! Tunnel switching with LNSs that answer from another port, restart or refuse, and the limits of a switched
 //! session. The node under test is node 4, standalone.
 
-use std::fs;
 use std::net::UdpSocket;
-use std::os::unix::fs::PermissionsExt;
 use std::time::SystemTime;
 
 use holdfast_aaa::radius::{Builder, Packet};
@@ -16,39 +14,25 @@ use holdfast_protocol::Secret;
 use nix::sys::signal::Signal;
 
 use super::mocks::MockLns;
-use super::sessions;
-use crate::fixture::{POOL, SECRET, TestCluster, text};
+use crate::coa::coa_section;
+use crate::fixture::{POOL, SECRET, TestCluster};
 use crate::mock_radius::{MockRadius, SECRET as RADIUS_SECRET, START, STOP};
-use crate::test_lac::connect_lac;
+use crate::test_lac::{open_tunnel, until_decided};
 
 /// The user of the first call.
 const USER: &str = "257";
 const MIKROTIK_RATE_LIMIT: u8 = 8;
 
 pub(crate) fn start(cluster: &TestCluster, sections: &str) -> Process {
-    let (dir, address) = (cluster.dir.path().display(), cluster.address(4));
-    let file = cluster.path("4.toml");
     let config = format!(
-        "[node]\nname = \"test\"\ndata_dir = \"{dir}/4\"\nlisten = [\"{address}:1701\"]\nshards = 1\n\
-         [tun]\nenabled = \"never\"\n[api]\nsocket = \"{dir}/4.sock\"\n\
-         [[pool]]\nname = \"p\"\nprefixes = [\"{POOL}\"]\n\
+        "[[pool]]\nname = \"p\"\nprefixes = [\"{POOL}\"]\n\
          [[lac]]\nname = \"any\"\nhost_name = \"*\"\nsecret = \"{SECRET}\"\n[ppp]\nauth = [\"pap\"]\n{sections}"
     );
-    fs::write(&file, config).expect("written");
-    fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
-    let daemon = cluster.start(4);
-    cluster.until("the node runs", || !sessions(cluster, 4).is_null());
-    daemon
+    cluster.start_outsider("test", &config)
 }
 
 fn forward_to(endpoint: impl std::fmt::Display, more: &str) -> String {
     format!("[[forward]]\nname = \"shop\"\nlacs = [\"any\"]\nendpoints = [\"{endpoint}\"]\n{more}")
-}
-
-pub(crate) fn lac(cluster: &TestCluster) -> ConnectedLac {
-    let mut caller = connect_lac(&cluster.address(4), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
-    caller
 }
 
 /// A node whose RADIUS server switches every user to `endpoints`.
@@ -59,17 +43,10 @@ struct TunnelSwitchWithRadius {
 
 impl TunnelSwitchWithRadius {
     fn start(cluster: &TestCluster, endpoints: String, more: fn(&mut Builder)) -> Self {
-        let (ip, own) = (cluster.address(0), cluster.address(4));
-        let radius = MockRadius::accepting_all(&ip, move |reply| {
+        let radius = MockRadius::accepting_all(&cluster.address(0), move |reply| {
             more(reply.tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, endpoints.as_bytes()));
         });
-        let sections = format!(
-            "[aaa]\nforward = true\n\
-             [[radius]]\naddress = \"{ip}\"\nauth_port = {}\nacct_port = {}\nsecret = \"{RADIUS_SECRET}\"\n\
-             [coa]\nlisten = [\"{own}:3799\"]\n[[coa_client]]\naddress = \"{ip}\"\nsecret = \"{RADIUS_SECRET}\"\n",
-            radius.access.port(),
-            radius.accounting.port()
-        );
+        let sections = format!("[aaa]\nforward = true\n{}{}", radius.section(), coa_section(cluster, 4));
         Self { radius, daemon: start(cluster, &sections) }
     }
 
@@ -103,9 +80,7 @@ pub(crate) fn request(
 }
 
 pub(crate) fn until_why_contains(cluster: &TestCluster, words: &str) {
-    cluster.until(words, || {
-        text(&cluster.holdfast(&["why", USER, "--config", "4.toml"]).stdout).contains(words)
-    });
+    cluster.until(words, || cluster.stdout(4, &["why", USER]).contains(words));
 }
 
 #[test]
@@ -113,7 +88,7 @@ fn tunnel_answered_from_another_port_survives_a_crash() {
     let cluster = TestCluster::new();
     let lns = MockLns::start(&cluster.address(1), true);
     let daemon = start(&cluster, &forward_to(lns.address, ""));
-    let mut caller = lac(&cluster);
+    let mut caller = open_tunnel(&cluster, 4, 1);
     caller.place_call(1);
     caller.until("the first call is switched", |_| lns.state().calls == 1);
     drop(daemon);
@@ -146,7 +121,7 @@ fn a_call_gets_through_in_a_new_tunnel_after_the_next_lns_has_restarted() {
     let cluster = TestCluster::new();
     let lns = MockLns::start(&cluster.address(1), false);
     let daemon = start(&cluster, &forward_to(lns.address, ""));
-    let mut caller = lac(&cluster);
+    let mut caller = open_tunnel(&cluster, 4, 1);
     caller.place_call(1);
     caller.until("the first call is switched", |_| lns.state().calls == 1);
     lns.state().tunnels.clear();
@@ -164,7 +139,7 @@ fn secret_mismatch_backs_off_redialling_the_lns() {
     let lns = MockLns::start(&cluster.address(1), false);
     lns.state().secret = Some(Secret::new("theirs"));
     let daemon = start(&cluster, &forward_to(lns.address, "secret = \"ours\"\n"));
-    let mut caller = lac(&cluster);
+    let mut caller = open_tunnel(&cluster, 4, 1);
     for call in 1..=20 {
         let id = caller.place_call(call);
         caller.until("the call is cleared", |caller| caller.lac.call(id).over);
@@ -185,7 +160,7 @@ fn lns_endpoints_share_the_load_and_the_backup_gets_none() {
         format!("{},{}/{}", a.address, b.address, backup.address),
         |_| {},
     );
-    let mut caller = lac(&cluster);
+    let mut caller = open_tunnel(&cluster, 4, 1);
     let calls = || [&a, &b, &backup].map(|lns| lns.state().calls);
     for call in 1..=6 {
         caller.place_call(call);
@@ -200,7 +175,7 @@ fn lns_hostname_resolving_to_the_lac_clears_the_call() {
     let cluster = TestCluster::new();
     // `localhost` resolves without a DNS server, to the address of the LAC.
     let node = TunnelSwitchWithRadius::start(&cluster, "localhost".to_owned(), |_| {});
-    let mut caller = lac(&cluster);
+    let mut caller = open_tunnel(&cluster, 4, 1);
     let call = caller.place_call(1);
     caller.until("the call is cleared", |caller| caller.lac.call(call).over);
     assert!(!caller.lac.call(call).client.is_up());
@@ -218,14 +193,14 @@ fn login_for_another_lns_is_refused_by_default_unless_an_endpoint_is_this_one() 
         reply.tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, named.lock().unwrap().as_bytes());
     });
     let _daemon = start(&cluster, &crate::accounting::radius_section(&radius));
-    let mut caller = lac(&cluster);
+    let mut caller = open_tunnel(&cluster, 4, 1);
     let other = cluster.address(1);
     for (number, (endpoint, is_served)) in
         (1..).zip([(other.clone(), false), ("localhost".to_owned(), false), (format!("{other},{own}"), true)])
     {
         endpoints.lock().unwrap().clone_from(&endpoint);
         let call = caller.place_call(number);
-        caller.until("the login is decided", |it| it.lac.call(call).over || it.lac.call(call).client.is_up());
+        until_decided(&mut caller, call);
         assert_eq!(caller.lac.call(call).client.is_up(), is_served, "{endpoint}");
     }
 }
@@ -237,7 +212,7 @@ fn the_idle_timeout_ends_a_switched_session() {
     let node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |reply| {
         reply.u32(attribute::IDLE_TIMEOUT, 2);
     });
-    let mut caller = lac(&cluster);
+    let mut caller = open_tunnel(&cluster, 4, 1);
     caller.place_call(1);
     assert_eq!(node.terminate_cause(&mut caller), Some(terminate_cause::IDLE_TIMEOUT));
     cluster.until("the log names the user who went online and offline", || {
@@ -254,7 +229,7 @@ fn coa_sets_a_persistent_timeout_but_no_rate_on_a_switched_session() {
     let cluster = TestCluster::new();
     let lns = MockLns::start(&cluster.address(1), false);
     let mut node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
-    let mut caller = lac(&cluster);
+    let mut caller = open_tunnel(&cluster, 4, 1);
     caller.place_call(1);
     caller.until("the Start is sent", |_| !node.radius.records(START).is_empty());
     let rate_limit = request(&cluster, Code::COA_REQUEST, |request| {
@@ -274,7 +249,7 @@ fn a_disconnect_request_ends_both_calls_as_an_admin_reset() {
     let cluster = TestCluster::new();
     let lns = MockLns::start(&cluster.address(1), false);
     let node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
-    let mut caller = lac(&cluster);
+    let mut caller = open_tunnel(&cluster, 4, 1);
     let call = caller.place_call(1);
     caller.until("the Start is sent", |_| !node.radius.records(START).is_empty());
     let answer = request(&cluster, Code::DISCONNECT_REQUEST, |request| request);
@@ -292,7 +267,7 @@ fn a_subscriber_who_hangs_up_is_accounted_as_a_user_request() {
     let cluster = TestCluster::new();
     let lns = MockLns::start(&cluster.address(1), false);
     let node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
-    let mut caller = lac(&cluster);
+    let mut caller = open_tunnel(&cluster, 4, 1);
     let call = caller.place_call(1);
     caller.until("the Start is sent", |_| !node.radius.records(START).is_empty());
     let before = cluster.counter(4, "control_received_total");

@@ -3,14 +3,13 @@
 use serde_json::Value;
 
 use super::{NEXT_POOL, forward_section, start_next_lns};
-use crate::fixture::{POOL, TestCluster, text};
-use crate::test_lac::connect_lac;
+use crate::fixture::{TestCluster, text};
+use crate::test_lac::open_tunnel;
 
 const LINES: u16 = 40;
 
 fn run(cluster: &TestCluster, command: &str) -> String {
-    let output = cluster.holdfast(&Vec::from_iter(command.split(' ').chain(["--config", "2.toml"])));
-    text(&output.stdout) + &text(&output.stderr)
+    cluster.printed(2, &Vec::from_iter(command.split(' ')))
 }
 
 fn users(cluster: &TestCluster, command: &str) -> Vec<String> {
@@ -26,10 +25,9 @@ fn raised_share_moves_only_the_lines_that_are_placed_elsewhere() {
     let cluster = TestCluster::new();
     let section = forward_section(&cluster, "percent = 75\nnever_users = ['257']\nalways_users = ['258']");
     let section = section.replace(&format!("\"{}\", ", cluster.address(0)), "");
-    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &section));
+    cluster.configure_three(&section);
     let (_next, _nodes) = (start_next_lns(&cluster, NEXT_POOL), cluster.start_three());
-    let mut caller = connect_lac(&cluster.address(1), 1);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
+    let mut caller = open_tunnel(&cluster, 1, 1);
     (1..=LINES).for_each(|call| _ = caller.place_call(call));
     let all_online = || users(&cluster, "sessions --lac-profile any").len() == usize::from(LINES);
     caller.until("all are online", |caller| caller.lac.line.calls.values().all(|call| call.client.is_up()));
@@ -49,7 +47,7 @@ fn raised_share_moves_only_the_lines_that_are_placed_elsewhere() {
     assert!(run(&cluster, "why 257").contains("The user is served here, because never_users"));
     assert!(run(&cluster, &format!("why {}", there[1])).contains("switches 75 %, the numbers from 25 up"));
 
-    (1..=3).for_each(|node| cluster.edit(node, |file| file.replace("percent = 75", "percent = 40")));
+    cluster.edit_three(|file| file.replace("percent = 75", "percent = 40"));
     let due = users(&cluster, "disconnect --placed-elsewhere --dry-run");
     assert!(due.len() > 3 && due.iter().all(|user| there[1..].contains(user)), "{due:?}");
     assert!(

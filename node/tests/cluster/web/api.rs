@@ -269,8 +269,7 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
             .iter()
             .any(|it| it["code"] == "no_tun" && it["node"] == 3 && it["since_unix_s"].as_u64() > Some(0))
     });
-    let file = survey.cluster.path("2.toml");
-    fs::write(&file, fs::read_to_string(&file).unwrap().replace("= 10000", "= 99")).unwrap();
+    survey.cluster.rewrite(2, |file| file.replace("= 10000", "= 99"));
     let reloaded = survey.ask("operate", "POST /reload", "", json!({ "node": 2 }));
     assert_eq!(reloaded["applied"], json!(["web.requests_per_second: 10000 -> 99"]));
     let all = survey.ask("operate", "POST /reload/all", "", json!({ "dry_run": true }));

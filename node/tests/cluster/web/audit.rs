@@ -16,7 +16,7 @@ fn every_way_to_name_a_subscriber_is_logged_with_the_user_name() {
         let is_match = |line: &&str| line.contains(source) && line.contains("subscribers=\"ada@isp\"");
         cluster.log(1).lines().filter(is_match).count()
     };
-    let found = cluster.holdfast(&["why", address, "--config", "1.toml"]);
+    let found = cluster.run(1, &["why", address]);
     cluster.until(&format!("{found:?} is logged"), || logged("holdfast::api::audit") == 1);
     for request in [
         "GET /api/v1/why?who=0301".to_owned(),

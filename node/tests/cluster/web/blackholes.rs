@@ -3,7 +3,6 @@
 use nix::sys::signal::Signal;
 
 use super::*;
-use crate::fixture::text;
 
 #[test]
 fn blackhole_from_the_console_survives_a_failover_and_is_audited() {
@@ -36,10 +35,7 @@ fn blackhole_from_the_console_survives_a_failover_and_is_audited() {
 
     first.stop(Signal::SIGKILL);
     cluster.until_all_groups_owned(3, &[2, 3]);
-    let run = |words: &str| {
-        let output = cluster.holdfast(&Vec::from_iter(words.split(' ').chain(["--config", "3.toml"])));
-        text(&output.stdout) + &text(&output.stderr)
-    };
+    let run = |words: &str| cluster.printed(3, &Vec::from_iter(words.split(' ')));
     let list: Value = serde_json::from_str(&run("blackhole --json")).unwrap();
     assert!(list[0]["network"] == format!("{address}/32") && list[0]["user"] == "257", "{list}");
     for (words, refusal) in [

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::browser::{Browser, ENTER};
 use super::{LacThread, PASSWORD, configure};
 use crate::fixture::{CORE_HOST, TestCluster};
-use crate::mock_radius::{MockRadius, SECRET, STOP};
+use crate::mock_radius::{MockRadius, STOP};
 
 const DAYS: u64 = 3;
 
@@ -82,16 +82,10 @@ fn work_at_the_desk(cluster: &TestCluster) {
     fs::write(&certificate, pair.cert.pem())
         .and_then(|()| fs::write(&key, pair.signing_key.serialize_pem()))
         .unwrap();
-    let sections = format!(
-        "certificate = {certificate:?}\nkey = {key:?}\n\
-         [[radius]]\naddress = '{}'\nauth_port = {}\nacct_port = {}\nsecret = '{SECRET}'\n",
-        radius.access.ip(),
-        radius.access.port(),
-        radius.accounting.port()
-    );
+    let sections = format!("certificate = {certificate:?}\nkey = {key:?}\n{}", radius.section());
     configure(cluster, &[1, 2, 3], &sections);
     for node in 1..=3 {
-        cluster.node(node).edit_configuration(|file| file.replace("[\"pap\"]", "[\"chap-md5\"]")).unwrap();
+        cluster.rewrite(node, |file| file.replace("[\"pap\"]", "[\"chap-md5\"]"));
     }
     write_past_days(cluster);
     let _nodes = cluster.start_three();

@@ -63,7 +63,7 @@ fn loses_no_event(rounds: u16, downtime: Duration) {
     let cluster = TestCluster::new();
     configure(&cluster, &[1, 2, 3], "");
     for node in 1..=3 {
-        cluster.node(node).edit_configuration(|file| file.replace(POOL, "100.64.0.0/16")).unwrap();
+        cluster.rewrite(node, |file| file.replace(POOL, "100.64.0.0/16"));
     }
     let mut nodes = cluster.start_three().map(Some);
     let leader = cluster.leader(1);
@@ -140,7 +140,7 @@ fn client_resumes_after_a_restart_and_is_told_of_a_gap() {
 
     assert_eq!(resume("yesterday").get("/api/v1/events").status, 400);
     assert_eq!(replay(&format!("7{id}")).next().unwrap()["missed"], 1, "another generation");
-    assert!(cluster.holdfast(&["forget", "257", "--yes", "--config", "1.toml"]).status.success());
+    assert!(cluster.run(1, &["forget", "257", "--yes"]).status.success());
     let events = Vec::from_iter(replay(&id).take(2));
     assert!(events[0]["missed"] == 1 && events[1]["session_online"]["user"] == "258", "{events:?}");
 }

@@ -8,7 +8,7 @@ use crate::fixture::{TestCluster, stop_all};
 
 pub(super) fn until_offline(cluster: &TestCluster, node: u8, expected: Option<u64>) {
     cluster.until(&format!("node {node} reports {expected:?} lost subscribers"), || {
-        let output = cluster.holdfast(&["problems", "--json", "--config", &format!("{node}.toml")]);
+        let output = cluster.run(node, &["problems", "--json"]);
         serde_json::from_slice::<Vec<Value>>(&output.stdout).is_ok_and(|problems| {
             let outage = problems.iter().find(|it| it["code"] == "lac_outage");
             outage.map(|it| it["subscribers"].as_u64().unwrap()) == expected

@@ -22,7 +22,7 @@ fn survivor(cluster: &TestCluster) -> (Process, SingleCallLac) {
     second.stop(Signal::SIGKILL);
     cluster
         .until("the loss is noticed", || cluster.status(1)["conditions"].to_string().contains("no_quorum"));
-    let early = cluster.holdfast(&["shutdown", "--config", "1.toml"]);
+    let early = cluster.run(1, &["shutdown"]);
     assert_eq!(early.status.code(), Some(1), "{early:?}");
     cluster.until("the node rides through", || cluster.counter(1, "ride_throughs_total") > 0);
     (first, line)
@@ -30,7 +30,7 @@ fn survivor(cluster: &TestCluster) -> (Process, SingleCallLac) {
 
 /// Starts `shutdown --in-turn` for a node that rides through, and returns once the command waits.
 fn wait_in_turn(cluster: &TestCluster) -> Process {
-    let mut command = cluster.command(&["shutdown", "--in-turn", "--config", "1.toml"]);
+    let mut command = cluster.command_on(1, &["shutdown", "--in-turn"]);
     let log = cluster.path("turn.log");
     let in_turn = Process::start(command.stdout(Stdio::null()).stderr(File::create(&log).unwrap()));
     cluster.until("the command waits", || fs::read_to_string(&log).unwrap().contains("riding through"));
@@ -41,7 +41,7 @@ fn wait_in_turn(cluster: &TestCluster) -> Process {
 fn shutdown_during_ride_through_is_refused_or_waits_for_the_quorum() {
     let cluster = TestCluster::new();
     let (first, mut line) = survivor(&cluster);
-    let refused = cluster.holdfast(&["shutdown", "--config", "1.toml"]);
+    let refused = cluster.run(1, &["shutdown"]);
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
     for words in ["riding through", "lose 1 session", "--force"] {
         assert!(text(&refused.stderr).contains(words), "{refused:?}");
@@ -64,7 +64,7 @@ fn shutdown_in_turn_succeeds_if_the_node_is_stopped_while_it_waits() {
     let in_turn = wait_in_turn(&cluster);
     first.stop(Signal::SIGKILL);
     assert_eq!(in_turn.end(), Some(0));
-    let late = cluster.holdfast(&["shutdown", "--in-turn", "--config", "1.toml"]);
+    let late = cluster.run(1, &["shutdown", "--in-turn"]);
     assert!(!late.status.success() && text(&late.stderr).contains("cannot connect"), "{late:?}");
 }
 
@@ -78,12 +78,12 @@ fn shutdown_in_turn_waits_for_a_node_that_is_already_stopping() {
     line.until_up();
     let [_disconnect, mut in_turn] = [("--disconnect", 1), ("--in-turn", 2)].map(|(flag, requests)| {
         // The LAC does not acknowledge the StopCCN, so the node takes long to stop.
-        let command = Process::start(&mut cluster.command(&["shutdown", flag, "--config", "1.toml"]));
+        let command = Process::start(&mut cluster.command_on(1, &["shutdown", flag]));
         cluster
             .until("the request arrives", || cluster.log(1).matches("stopped the node").count() == requests);
         command
     });
-    assert!(cluster.holdfast(&["status", "--config", "1.toml"]).stderr.is_empty());
+    assert!(cluster.run(1, &["status"]).stderr.is_empty());
     assert_eq!(in_turn.status(), None);
     first.stop(Signal::SIGKILL);
     assert_eq!(in_turn.end(), Some(0));
@@ -95,7 +95,7 @@ fn wait_for_exit_outlasts_the_node_and_does_not_stop_it() {
     configure(&cluster, &[1], "");
     let node = cluster.start(1);
     cluster.until_balanced(1, &[1]);
-    let wait = || Process::start(&mut cluster.command(&["anycast", "wait-for-exit", "--config", "1.toml"]));
+    let wait = || Process::start(&mut cluster.command_on(1, &["anycast", "wait-for-exit"]));
     let mut waiting = wait();
     SingleCallLac::dial(&cluster, 1, 1).until_up();
     assert_eq!(waiting.status(), None);

@@ -5,7 +5,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::{HttpClient, LacThread, configure};
-use crate::fixture::{TestCluster, text};
+use crate::fixture::TestCluster;
 use crate::subscriber_traffic::PingingLac;
 
 /// Node 1 with one subscriber, after the two other nodes have died at once.
@@ -22,7 +22,7 @@ impl Survivor {
         configure(&cluster, &[1, 2, 3], "");
         for node in 1..=3 {
             let limit = |file: String| file.replace("[cluster]\n", "[cluster]\nisolation_limit = 60\n");
-            cluster.node(node).edit_configuration(limit).unwrap();
+            cluster.rewrite(node, limit);
         }
         let [node, second, third] = cluster.start_three();
         let mut line = PingingLac::dial(&cluster, 2, false);
@@ -69,7 +69,7 @@ fn survivor_says_what_it_still_serves_and_shows_a_page_after_a_power_cut() {
     assert!(own_row.is_some_and(|row| row.ends_with(">1</bdi></td>")), "its sessions: {own_row:?}");
     it.cluster.until("the timeline has it", || it.events().iter().any(|event| event["code"] == "no_quorum"));
     assert!(!it.client.get("/timeline").text.to_lowercase().contains("other nodes own"));
-    assert!(!text(&it.cluster.holdfast(&["why", "257", "--config", "1.toml"]).stdout).contains("nothing is"));
+    assert!(!it.cluster.stdout(1, &["why", "257"]).contains("nothing is"));
 
     it.node.stop(Signal::SIGKILL);
     let _node = it.cluster.start(1);
@@ -91,9 +91,7 @@ fn failed_logins_are_counted_in_full() {
             caller.until("it is refused", |caller| caller.lac.line.calls.values().all(|call| call.over));
         });
     }
-    cluster.until("why counts them", || {
-        text(&cluster.holdfast(&["why", "stranger", "--config", "1.toml"]).stdout).contains("38th time")
-    });
+    cluster.until("why counts them", || cluster.stdout(1, &["why", "stranger"]).contains("38th time"));
     let page = HttpClient::with_token(&cluster, 1, "read").get("/line?who=stranger");
     assert_shows(&page.text, &["38 times in a row"]);
 }
@@ -112,7 +110,7 @@ fn why_points_a_cpe_that_asks_for_multilink_to_bonding() {
     let client = HttpClient::with_token(&cluster, 1, "read");
     let is_named = ["257", "258"].map(|user| {
         client.session(&cluster, user);
-        text(&cluster.holdfast(&["why", user, "--config", "1.toml"]).stdout).contains("multi_line = \"bond\"")
+        cluster.stdout(1, &["why", user]).contains("multi_line = \"bond\"")
     });
     assert_eq!(is_named, [true, false]);
 }
@@ -126,7 +124,7 @@ fn end_of_a_call_has_the_bytes_that_all_nodes_have_just_forwarded() {
     let mut line = PingingLac::dial(&cluster, 1, false);
     let pings = line.ping_evenly(&cluster, &[1, 2, 3]);
     line.hang_up();
-    line.until_acknowledged(&cluster);
+    line.until_acknowledged();
     let call = events.find_map(|event| event.get("call_ended").cloned()).unwrap();
     // An IPv4 header, an ICMP header and four bytes.
     assert_eq!([&call["rx_octets"], &call["tx_octets"]], [32 * pings; 2], "{call}");

@@ -7,18 +7,13 @@ use serde_json::Value;
 
 use super::outages::until_offline;
 use super::{HttpClient, LacThread, configure, ids};
-use crate::fixture::{TestCluster, text};
-
-fn run(cluster: &TestCluster, node: u8, args: &[&str]) -> String {
-    text(&cluster.holdfast(&[args, &["--config", &format!("{node}.toml")]].concat()).stdout)
-}
+use crate::fixture::TestCluster;
 
 /// Waits until a node has exactly one event with this kind and code for the node `of`, and returns it.
 pub(super) fn until_once(cluster: &TestCluster, node: u8, (kind, code, of): (&str, &str, u8)) -> Value {
     let mut found = Vec::<Value>::new();
     cluster.until(&format!("node {node} has one {kind} {code}"), || {
-        found = serde_json::from_str(&run(cluster, node, &["events", "--json", "--kind", kind]))
-            .unwrap_or_default();
+        found = serde_json::from_value(cluster.json(node, &["events", "--kind", kind])).unwrap_or_default();
         found.retain(|it| it["code"] == code && it["node"] == of);
         found.len() == 1
     });
@@ -52,24 +47,24 @@ fn outage_is_one_event_that_why_links_to_and_forget_reaches_every_copy() {
         assert_eq!([&action["operator"], &action["user"]], ["operate", "263"]);
     }
     cluster.until("the mass disconnect is listed once", || {
-        run(&cluster, 3, &["events", "--kind", "mass_disconnect"]).matches("6 sessions of LAC lac-1").count()
-            == 1
+        let events = cluster.stdout(3, &["events", "--kind", "mass_disconnect"]);
+        events.matches("6 sessions of LAC lac-1").count() == 1
     });
-    assert!(run(&cluster, 3, &["why", "257"]).contains("was part of the outage"));
-    assert!(!run(&cluster, 3, &["why", "263"]).contains("was part of"));
+    assert!(cluster.stdout(3, &["why", "257"]).contains("was part of the outage"));
+    assert!(!cluster.stdout(3, &["why", "263"]).contains("was part of"));
     let browser = HttpClient::anonymous(&cluster, 1).logged_in("read");
     assert!(browser.get("/line?who=257").text.contains("Show the outage"));
     for page in ["/", "/timeline"] {
         assert!(browser.get(page).text.contains("event-mark loss"), "{page}");
     }
-    run(&cluster, 1, &["dismiss", "lac-1"]);
+    cluster.run(1, &["dismiss", "lac-1"]);
     until_once(&cluster, 2, ("problem_dismissed", "lac_outage", 0));
 
     let name = r#""user":"263""#;
     assert_eq!(api.get("/api/v1/export?user=263").json()["events"][0]["user"], "263");
     cluster.until("all have stored the name", || (1..=3).all(|node| is_stored(&cluster, node, name)));
     third.stop(Signal::SIGTERM);
-    run(&cluster, 1, &["forget", "263"]);
+    cluster.run(1, &["forget", "263"]);
     assert!(!is_stored(&cluster, 1, name));
     let _third = cluster.start(3);
     until_once(&cluster, 1, ("restart", "restarted", 3));
@@ -88,7 +83,7 @@ fn events_are_recorded_without_a_quorum_and_survive_the_loss_of_their_node() {
     third.stop(Signal::SIGKILL);
     let _ = fs::remove_dir_all(cluster.path("3/timeline"));
     cluster.until("the failover is listed", || {
-        run(&cluster, 1, &["events", "--kind", "failover"]).contains("node 3 ")
+        cluster.stdout(1, &["events", "--kind", "failover"]).contains("node 3 ")
     });
     second.stop(Signal::SIGKILL);
     let file = fs::read_to_string(cluster.path("1.toml")).unwrap();

@@ -6,14 +6,13 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
-use serde_json::Value;
 
 use crate::accounting::{INPUT_PACKETS, radius_section, wait_for_records};
 use crate::fixture::{POOL, TestCluster, member, stop_all, text};
 use crate::mock_radius::{MockRadius, START, STOP};
 use crate::single_call_lac::SingleCallLac;
 use crate::subscriber_traffic::{self, l2tp_address};
-use crate::test_lac::connect_lac;
+use crate::test_lac::open_tunnel;
 
 const PAIR: [u8; 2] = [1, 2];
 
@@ -39,11 +38,11 @@ fn assert_refused(cluster: &TestCluster, node: u8, flags: &[&str], reason: &str)
 }
 
 fn status(cluster: &TestCluster, node: u8) -> std::process::Output {
-    cluster.holdfast(&["status", "--json", "--config", &format!("{node}.toml")])
+    cluster.run(node, &["status", "--json"])
 }
 
 pub(crate) fn has_condition(cluster: &TestCluster, node: u8, code: &str) -> bool {
-    let status: Value = serde_json::from_slice(&status(cluster, node).stdout).unwrap_or_default();
+    let status = cluster.json(node, &["status"]);
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
     conditions.any(|condition| condition["code"] == code)
 }
@@ -68,11 +67,11 @@ fn promotion_and_rejoin_keep_the_session_and_its_counters() {
     let server = MockRadius::start(&cluster.address(0));
     let [_first, second] = start_pair(&cluster, POOL, &radius_section(&server));
     let mut line = subscriber_traffic::PingingLac::dial(&cluster, 2, false);
-    let start = wait_for_records(&cluster, &mut line, &server, START, 1).remove(0);
+    let start = wait_for_records(&mut line, &server, START, 1).remove(0);
     line.ping_evenly(&cluster, &PAIR);
     assert_refused(&cluster, 1, &["--force"], "node 2 answers at");
     // The query makes the node write its counters.
-    cluster.holdfast(&["sessions", "--config", "2.toml"]);
+    cluster.run(2, &["sessions"]);
     second.signal(Signal::SIGSTOP).unwrap();
     cluster.until("the survivor reports how to recover", || has_condition(&cluster, 1, "promotion_needed"));
     assert_refused(&cluster, 1, &["--force"], "power off all other members first");
@@ -94,7 +93,7 @@ fn promotion_and_rejoin_keep_the_session_and_its_counters() {
     cluster.until_balanced(2, &PAIR);
     let pings = line.ping_evenly(&cluster, &PAIR);
     line.hang_up();
-    let stop = wait_for_records(&cluster, &mut line, &server, STOP, 1).remove(0);
+    let stop = wait_for_records(&mut line, &server, STOP, 1).remove(0);
     assert_eq!((&stop.name, stop.number(INPUT_PACKETS)), (&start.name, Some(pings)));
 }
 
@@ -122,14 +121,14 @@ fn loser_of_a_mistaken_promotion_saves_its_bills_except_for_online_sessions() {
     let server = MockRadius::start(&cluster.address(0));
     let daemons = start_pair(&cluster, POOL, &format!("automatic = true\n{}", radius_section(&server)));
     let mut shared = subscriber_traffic::PingingLac::dial(&cluster, 2, false);
-    wait_for_records(&cluster, &mut shared, &server, START, 1);
+    wait_for_records(&mut shared, &server, START, 1);
     stop_all(daemons, Signal::SIGKILL);
     server.set_silent(true);
 
     let second = start_waiting(&cluster, 2);
     promote(&cluster, 2);
     shared.hang_up();
-    shared.until_acknowledged(&cluster);
+    shared.until_acknowledged();
     let mut lost = subscriber_traffic::PingingLac::dial(&cluster, 2, false);
     let pings = lost.ping_evenly(&cluster, &[2]);
     assert_eq!(second.stop(Signal::SIGTERM), Some(0));
@@ -146,7 +145,7 @@ fn loser_of_a_mistaken_promotion_saves_its_bills_except_for_online_sessions() {
     assert_eq!(values("Acct-Input-Packets = "), [pings.to_string()]);
 
     let user = values("User-Name = ")[0].trim_matches('"');
-    cluster.holdfast(&["forget", user, "--yes", "--config", "1.toml"]);
+    cluster.run(1, &["forget", user, "--yes"]);
     cluster.until("the records and the problem are gone", || {
         !file.exists() && !has_condition(&cluster, 2, "records_undelivered")
     });
@@ -167,7 +166,7 @@ fn node_with_obsolete_data_cannot_be_promoted() {
 #[test]
 fn failed_members_rejoin_automatically_after_the_survivor_is_promoted() {
     let cluster = TestCluster::new();
-    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, "automatic = true"));
+    cluster.configure_three("automatic = true");
     let [first, second, _third] = cluster.start_three();
     first.stop(Signal::SIGKILL);
     cluster.until_all_groups_owned(2, &[2, 3]);
@@ -194,7 +193,7 @@ fn node_of_a_pair_may_restart_only_when_the_other_is_back() {
     let [first, _second] = start_pair(&cluster, POOL, "");
     let mut line = SingleCallLac::dial(&cluster, 2, 1);
     line.until_up();
-    let stopped = cluster.holdfast(&["shutdown", "--in-turn", "--config", "1.toml"]);
+    let stopped = cluster.run(1, &["shutdown", "--in-turn"]);
     assert!(text(&stopped.stderr).contains("no quorum while this node is down"), "{stopped:?}");
     assert_eq!(first.end(), Some(0));
     let waited = cluster.cluster(2, &["turn", "--patience", "1s"]);
@@ -235,7 +234,7 @@ mod long {
         cluster.edit(1, |text| text.replace("[ppp]\n", "[ppp]\necho_interval = \"2s\"\n"));
         let dialled = Instant::now();
         let mut line = subscriber_traffic::PingingLac::dial(&cluster, 1, false);
-        wait_for_records(&cluster, &mut line, &server, START, 1);
+        wait_for_records(&mut line, &server, START, 1);
         second.stop(Signal::SIGKILL);
         let lost = Instant::now();
         while lost.elapsed() < PERIOD {
@@ -243,14 +242,11 @@ mod long {
         }
         line.hang_up();
         line.drops_ppp = true;
-        cluster.until("the CDN is discarded", || {
-            line.poll();
-            cluster.counter(1, "ride_through_discarded_total") > 0
-        });
+        line.until("the CDN is discarded", |_| cluster.counter(1, "ride_through_discarded_total") > 0);
         let longest = dialled.elapsed();
         std::thread::sleep(PERIOD);
         promote(&cluster, 1);
-        let stop = wait_for_records(&cluster, &mut line, &server, STOP, 1).remove(0);
+        let stop = wait_for_records(&mut line, &server, STOP, 1).remove(0);
         let billed = u64::from(stop.number(SESSION_TIME).expect("a session time"));
         let expected = PERIOD.as_secs() - ROUNDING_S..=longest.as_secs() + ROUNDING_S;
         assert!(expected.contains(&billed), "{billed} s is not in {expected:?}\n{}", cluster.logs());
@@ -258,8 +254,7 @@ mod long {
 
     /// The address that a call of a new tunnel gets, if any.
     fn dial(cluster: &TestCluster, node: u8, call: u16) -> Option<Ipv4Addr> {
-        let mut caller = connect_lac(&cluster.address(node), 1);
-        caller.until("the tunnel is up", |caller| caller.lac.established);
+        let mut caller = open_tunnel(cluster, node, 1);
         caller.place_call(call);
         caller.until("the login ends", |caller| caller.lac.first().over || caller.lac.first().client.is_up());
         let client = &caller.lac.first().client;
@@ -278,10 +273,7 @@ mod long {
         let end = Duration::from_millis(end.trim().parse().expect("table time"));
         assert!(end > ISOLATION_LIMIT, "{end:?}");
         line.hang_up();
-        cluster.until("the session has ended", || {
-            line.poll();
-            member(&cluster.status(1), 1, "sessions") == 0
-        });
+        line.until("the session has ended", |_| member(&cluster.status(1), 1, "sessions") == 0);
         first.stop(Signal::SIGKILL);
         let _first = cluster.start(1);
         cluster.until_all_groups_owned(1, &[1]);

@@ -1,7 +1,7 @@
 //! Tests of `cluster recover --before` and `--drop-tunnel`, with a binary whose session table still has the
 //! bug that caused the panic.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::process::{Command, Output, Stdio};
 
 use holdfast_host::process::Process;
@@ -12,7 +12,7 @@ use crate::fixture::{TestCluster, text};
 use crate::mock_radius::{MockRadius, START, STOP};
 use crate::single_call_lac::SingleCallLac;
 use crate::subscriber_traffic;
-use crate::test_lac::connect_lac;
+use crate::test_lac::{log_in, open_tunnel};
 
 /// Injected panics that the second call of tunnel 2 triggers.
 const IN_APPLY: &str = "apply:514";
@@ -20,7 +20,7 @@ const IN_DERIVED_STATE: &str = "derive:514";
 const ADMIN_RESET: u32 = 6;
 
 fn faulty(cluster: &TestCluster, node: u8, fault: &str, arguments: &[&str]) -> Command {
-    let mut command = cluster.command(&[arguments, &["--config", &format!("{node}.toml")]].concat());
+    let mut command = cluster.command_on(node, arguments);
     command.env("HOLDFAST_TEST_TABLE_PANIC", fault);
     command
 }
@@ -47,19 +47,14 @@ fn suggested(message: &str, flag: &str) -> String {
 }
 
 fn make_standalone(cluster: &TestCluster, server: &MockRadius) {
-    let file = cluster.path("1.toml");
-    let member = fs::read_to_string(&file).expect("written");
-    let (head, _) = member.split_once("\n[cluster]").expect("a member's file");
-    let (_, tail) = member.split_once("[[pool]]").expect("a pool");
-    fs::write(file, format!("{head}\n{}[[pool]]{tail}", radius_section(server))).expect("written");
+    cluster.make_standalone(1);
+    cluster.rewrite(1, |file| file + &radius_section(server));
 }
 
 /// Opens a tunnel with one harmless call, and then places the call that makes these nodes panic.
 fn trigger_panic(cluster: &TestCluster, nodes: &[u8]) {
-    let mut caller = connect_lac(&cluster.address(1), 2);
-    caller.until("the tunnel is up", |caller| caller.lac.established);
-    caller.place_call(1);
-    caller.until("the subscriber is up", |caller| caller.lac.first().client.is_up());
+    let mut caller = open_tunnel(cluster, 1, 2);
+    log_in(&mut caller, 1);
     caller.place_call(2);
     caller
         .until("the tables panic", |_| nodes.iter().all(|node| cluster.log(*node).contains("--drop-tunnel")));
@@ -102,7 +97,7 @@ fn repair_of_a_standalone_node_sends_acct_stop_for_dropped_sessions() {
         make_standalone(&cluster, &server);
         let daemon = start(&cluster, 1, fault);
         let mut line = subscriber_traffic::PingingLac::dial(&cluster, 1, false);
-        let kept = wait_for_records(&cluster, &mut line, &server, START, 1).remove(0);
+        let kept = wait_for_records(&mut line, &server, START, 1).remove(0);
         trigger_panic(&cluster, &[1]);
         drop(daemon);
 
@@ -112,7 +107,7 @@ fn repair_of_a_standalone_node_sends_acct_stop_for_dropped_sessions() {
         assert_eq!(recover(&cluster, fault, &flags).status.code(), Some(1), "it needs --force");
         assert_recovers(&cluster, fault, &flags);
         let _daemon = start(&cluster, 1, fault);
-        for stop in wait_for_records(&cluster, &mut line, &server, STOP, 1) {
+        for stop in wait_for_records(&mut line, &server, STOP, 1) {
             assert_ne!(stop.name, kept.name);
             assert_eq!(stop.number(TERMINATE_CAUSE), Some(ADMIN_RESET));
         }
@@ -128,11 +123,10 @@ fn acct_stop_of_a_dropped_session_includes_its_traffic_counters() {
     let daemon = cluster.start(1);
     let mut line = subscriber_traffic::PingingLac::dial(&cluster, 1, false);
     let pings = line.ping_evenly(&cluster, &[1]);
-    let tunnels = cluster.holdfast(&["tunnels", "--json", "--config", "1.toml"]);
-    let tunnels: serde_json::Value = serde_json::from_slice(&tunnels.stdout).expect("JSON");
+    let tunnels = cluster.json(1, &["tunnels"]);
     daemon.stop(Signal::SIGTERM);
     assert_recovers(&cluster, "", &["--drop-tunnel", &tunnels[0]["tunnel_id"].to_string()]);
     let _daemon = cluster.start(1);
-    let stop = wait_for_records(&cluster, &mut line, &server, STOP, 1).remove(0);
+    let stop = wait_for_records(&mut line, &server, STOP, 1).remove(0);
     assert_eq!(stop.number(INPUT_PACKETS), Some(pings));
 }
