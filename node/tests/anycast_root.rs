@@ -3,7 +3,6 @@
 //! Debian's bird2.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -12,6 +11,7 @@ use std::time::Duration;
 
 use holdfast_host::process::Process;
 use holdfast_host::wait::wait_until;
+use holdfast_lab::node_config;
 use nix::sys::ptrace;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};
@@ -93,8 +93,7 @@ fn configure(dir: &Path, anycast: &str) -> PathBuf {
          [[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/16\"]\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n"
     );
     let file = dir.join("node.toml");
-    fs::write(&file, text).expect("written");
-    fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("private");
+    node_config::write(&file, &text).expect("written");
     file
 }
 

@@ -2,14 +2,13 @@
 //!
 //! The daemon runs without a TUN interface, so the tests need no privileges.
 
-use std::fs;
 use std::io::{BufRead, BufReader, Read};
-use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output, Stdio};
 
 use holdfast_host::port::unused_port;
 use holdfast_host::process::Process;
 use holdfast_host::wait;
+use holdfast_lab::node_config;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -61,8 +60,7 @@ impl Lns {
              secret = \"tunnel-secret\"\n[[user]]\nname = \"demo\"\npassword = \"{PASSWORD}\"\n"
         );
         let file = dir.path().join("h.toml");
-        fs::write(&file, text).expect("written");
-        fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
+        node_config::write(&file, &text).expect("written");
         Self::start(dir, port, &["run", "--config", "h.toml"])
     }
 

@@ -4,7 +4,6 @@
 
 use std::fs;
 use std::net::UdpSocket;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
@@ -12,6 +11,7 @@ use std::time::Duration;
 use holdfast_host::port::unused_port;
 use holdfast_host::process::{Process, WAIT_TIMEOUT};
 use holdfast_host::wait::until;
+use holdfast_lab::node_config;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -45,8 +45,7 @@ impl TestNode {
              [[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n{more}"
         );
         let file = self.path(&format!("{name}.toml"));
-        fs::write(&file, text).expect("written");
-        fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
+        node_config::write(&file, &text).expect("written");
     }
 
     fn command(&self, args: &[&str]) -> Command {

@@ -96,7 +96,7 @@ fn datagrams_of_other_shards_are_handed_over() {
     let (lns, lac) = with_tunnels("127.0.0.1:0");
     let each = TUNNELS.map(|tunnel| ip_data(tunnel, 1, &ping(subscriber(tunnel), OWN, 1, 32, 0)));
     let size = each[0].len() as u16;
-    lac.send_super_packet(&each.concat(), size, lns.address());
+    send_burst(&lac.socket, &each.concat(), size, lns.address());
     let answered: BTreeSet<Vec<u8>> = TUNNELS.iter().map(|_| lac.receive().0[2..4].to_vec()).collect();
     assert_eq!(answered.len(), TUNNELS.len());
     let totals = lns.wait_for(|shard| shard.uplink, TUNNELS.len() as u64);
@@ -195,7 +195,7 @@ fn ipv6_wildcard_socket_reports_the_destination_address() {
 fn dscp_is_copied_to_the_outer_header_but_ecn_is_not() {
     for listen in ["127.0.0.1:0", "[::1]:0"] {
         let (lns, lac) = with_tunnels(listen);
-        if is_ipv6(lac.address()) {
+        if lac.address().is_ipv6() {
             setsockopt(&lac.socket, Ipv6RecvTClass, &true).expect("an option");
         } else {
             setsockopt(&lac.socket, IpRecvTos, &true).expect("an option");
@@ -254,10 +254,6 @@ fn ppp_control_and_data_draw_from_one_block_of_sequence_numbers() {
     lns.update(TableUpdate::Session(entry));
     let route = route(&lns, &lac, true, Arc::clone(&shared));
     let ppp = || lns.send_ppp(route.clone(), vec![0xff, 3, 0xc0, 0x21, 1, 1, 0, 4], None);
-    let numbered_ping = |ns: u8| {
-        let packet = ping([10, 0, 0, 2], OWN, 1, 8, 0);
-        [&[0x08, 2, 1, 1, 0, 2, 0, ns, 0, 0, 0xff, 3, 0, 0x21], &packet[..]].concat()
-    };
     let ns = |lac: &Lac| {
         let datagram = lac.receive().0;
         assert_eq!((datagram[0] & !PRIORITY, datagram[1]), (0x08, 2));
@@ -265,12 +261,12 @@ fn ppp_control_and_data_draw_from_one_block_of_sequence_numbers() {
     };
     ppp().expect("the queue has capacity");
     assert_eq!(ns(&lac), BLOCK);
-    lac.send(&numbered_ping(0), lns.address());
+    lac.send(&sequenced_ping(0), lns.address());
     assert_eq!(ns(&lac), BLOCK + 1);
     ppp().expect("the queue has capacity");
     assert_eq!(ns(&lac), BLOCK + 2);
     ppp().expect("the queue has capacity");
-    lac.send(&numbered_ping(1), lns.address());
+    lac.send(&sequenced_ping(1), lns.address());
     lns.wait_for_drops(DropReason::SequenceExhausted, 2);
     let (tunnel, session, reserved) = (tunnel_id(0x0101), session_id(2), BLOCK + 3);
     let shard = tunnel.shard(SHARDS);
@@ -325,8 +321,7 @@ fn table_update_applies_before_the_next_datagram() {
         lns.add_tunnel(tunnel, lac.address(), lns.address());
         lac.send(&zlb(tunnel), lns.address());
     }
-    let totals =
-        lns.wait("2000 messages", |totals| totals.iter().map(|shard| shard.received).sum::<u64>() == 2000);
+    let totals = lns.wait("2000 messages", |totals| sum(totals, |shard| shard.received) == 2000);
     assert_eq!(dropped(&totals, DropReason::UnknownTunnel), 0);
 }
 

@@ -1,5 +1,6 @@
 //! The packet threads with a TUN device, each test in a network namespace of its own. Needs root.
 
+mod namespace;
 mod packet_harness;
 use std::assert_matches;
 
@@ -9,21 +10,19 @@ mod uplink;
 use std::io::Read;
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd;
-use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use etherparse::{PacketBuilder, TcpOptionElement};
 use holdfast_dataplane::{DropReason, TableUpdate};
 use holdfast_io::{Tun, TunConfig, TunError};
 use nix::errno::Errno;
-use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::sockopt::{IpRecvTos, Ipv4Tos};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn, sendto, setsockopt,
 };
 use socket2::{Domain, Protocol, Socket, Type};
 
+use namespace::{enter_new_namespace, ip};
 use packet_harness::*;
 
 const SHARDS: usize = 4;
@@ -40,24 +39,6 @@ fn config() -> TunConfig {
         anycast: Vec::new(),
         offload: true,
     }
-}
-
-fn ip(arguments: &str) -> String {
-    let output = Command::new("ip").args(arguments.split(' ')).output().expect("iproute2 is installed");
-    assert!(output.status.success(), "ip {arguments}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("text")
-}
-
-/// Moves this test's thread and its children into a new network namespace with a loopback device.
-///
-/// The returned guard serializes the tests. While `ip` is being spawned, its process has a copy of every
-/// descriptor of this one, so another test's devices and sockets would stay open briefly after being closed.
-fn enter_new_namespace() -> MutexGuard<'static, ()> {
-    static TEST_LOCK: Mutex<()> = Mutex::new(());
-    let guard = TEST_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
-    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-    ip("link set lo up");
-    guard
 }
 
 /// An LNS with a TUN and one session, whose LAC is on loopback.
@@ -175,8 +156,7 @@ fn downstream_packets_of_one_session_may_use_every_shard() {
         host.send_to(b"x", SocketAddr::from((SUBSCRIBER, 9))).expect("there is a route");
     }
     hosts.iter().for_each(|_| drop(next_packet(&lac)));
-    let totals =
-        lns.wait("32 packets", |totals| totals.iter().map(|shard| shard.downlink).sum::<u64>() == 32);
+    let totals = lns.wait("32 packets", |totals| sum(totals, |shard| shard.downlink) == 32);
     assert!(totals.iter().filter(|shard| shard.downlink > 0).count() > 1, "{totals:?}");
 }
 

@@ -1,47 +1,27 @@
 //! Tests of downstream segmentation offload: GSO packets from the kernel and batched sends must reach the LAC
 //! exactly as single packets would. Each test has its own network namespace. Needs root.
 
+mod namespace;
 mod packet_harness;
 
 use std::collections::BTreeMap;
-use std::io::{IoSlice, Read, Write};
+use std::io::{Read, Write};
 use std::net::{Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
-use std::os::fd::AsRawFd;
-use std::process::Command;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TcpOptionElement, TransportSlice};
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::{DropReason, SharedSessionState, TableUpdate};
 use holdfast_io::{Tun, TunConfig};
-use nix::sched::{CloneFlags, unshare};
-use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg};
 
+use namespace::{enter_new_namespace, ip};
 use packet_harness::*;
 
 const TUNNEL: u16 = 0x0103;
 const SUBSCRIBER: [u8; 4] = [10, 77, 0, 5];
 const OWN6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 1);
 const SUBSCRIBER6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 2, 0, 0, 0, 0, 5);
-
-fn ip(arguments: &str) -> String {
-    let output = Command::new("ip").args(arguments.split(' ')).output();
-    let output = output.expect("iproute2 is installed");
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "ip {arguments}: {stderr}");
-    String::from_utf8(output.stdout).expect("text")
-}
-
-/// Moves this test's thread and its children into a new network namespace with a loopback device. The
-/// returned guard serializes the tests.
-fn enter_new_namespace() -> MutexGuard<'static, ()> {
-    static TEST_LOCK: Mutex<()> = Mutex::new(());
-    let guard = TEST_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
-    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-    ip("link set lo up");
-    guard
-}
 
 /// An LNS with one shard, a TUN with or without offload and one session, whose LAC is on loopback.
 fn lns(offload: bool) -> (Lns, Lac) {
@@ -75,18 +55,6 @@ fn lns(offload: bool) -> (Lns, Lac) {
 fn core_host(ipv6: bool) -> UdpSocket {
     let own: SocketAddr = if ipv6 { (OWN6, 0).into() } else { (OWN, 0).into() };
     UdpSocket::bind(own).expect("the TUN has the address")
-}
-
-/// Sends `payload` in one call with UDP GSO, as datagrams of `size` bytes.
-fn send_burst(host: &UdpSocket, payload: &[u8], size: u16, to: SocketAddr) {
-    let sent = sendmsg(
-        host.as_raw_fd(),
-        &[IoSlice::new(payload)],
-        &[ControlMessage::UdpGsoSegments(&size)],
-        MsgFlags::empty(),
-        Some(&SockaddrStorage::from(to)),
-    );
-    assert_eq!(sent, Ok(payload.len()));
 }
 
 /// Returns how many packets the kernel has sent to the TUN. A GSO packet is counted once.
@@ -232,23 +200,16 @@ impl SubscriberTcpEndpoint<'_> {
     fn send(&self, syn: bool) {
         let sequence = if syn { 999 } else { 1000 };
         let mut packet = Vec::new();
-        let ports = (80, self.host_port);
-        let address = |ipv6: bool| {
-            if ipv6 {
-                PacketBuilder::ipv6(SUBSCRIBER6.octets(), OWN6.octets(), 64)
-                    .tcp(ports.0, ports.1, sequence, 65_535)
-            } else {
-                PacketBuilder::ipv4(SUBSCRIBER, OWN.octets(), 64).tcp(ports.0, ports.1, sequence, 65_535)
-            }
-        };
-        let segment = address(self.ipv6).ack(self.expected);
-        if syn {
-            let options = [TcpOptionElement::MaximumSegmentSize(1300)];
-            let segment = segment.syn().options(&options).expect("it fits");
-            segment.write(&mut packet, &[]).expect("writing to a Vec");
+        let header = if self.ipv6 {
+            PacketBuilder::ipv6(SUBSCRIBER6.octets(), OWN6.octets(), 64)
         } else {
-            segment.write(&mut packet, &[]).expect("writing to a Vec");
+            PacketBuilder::ipv4(SUBSCRIBER, OWN.octets(), 64)
+        };
+        let mut segment = header.tcp(80, self.host_port, sequence, 65_535).ack(self.expected);
+        if syn {
+            segment = segment.syn().options(&[TcpOptionElement::MaximumSegmentSize(1300)]).expect("it fits");
         }
+        segment.write(&mut packet, &[]).expect("writing to a Vec");
         let protocol = if self.ipv6 { 0x57 } else { 0x21 };
         let frame = [&[0xff, 3, 0, protocol], &packet[..]].concat();
         self.lac.send(&data(TUNNEL, 1, &frame), self.lns.address());
@@ -359,26 +320,17 @@ fn mixed_bursts_reach_several_lacs_in_order() {
                 expected[sessions[session].0].extend(pieces);
                 send_burst(&host, &payload, size, (address(session), 9).into());
             }
-            for (session, payload, lac) in expected_packets(&lacs, expected) {
-                let (datagram, from) = lac.receive();
-                let (_, tunnel, id) = sessions[session];
-                let found = parse_packet(&datagram, tunnel, id).expect("UDP");
-                assert!(found.payload == payload, "{} octets", found.payload.len());
-                assert_eq!(from, lns.address());
+            for (lac, expected) in lacs.iter().zip(expected) {
+                for (session, payload) in expected {
+                    let (datagram, from) = lac.receive();
+                    let (_, tunnel, id) = sessions[session];
+                    let found = parse_packet(&datagram, tunnel, id).expect("UDP");
+                    assert!(found.payload == payload, "{} octets", found.payload.len());
+                    assert_eq!(from, lns.address());
+                }
             }
         }
     }
-}
-
-/// Flattens the expected packets into session index, payload and receiving LAC.
-fn expected_packets(
-    lacs: &[Lac; 3],
-    expected: [Vec<(usize, Vec<u8>)>; 3],
-) -> impl Iterator<Item = (usize, Vec<u8>, &Lac)> {
-    let of = |(lac, expected): (_, Vec<_>)| {
-        expected.into_iter().map(move |(session, payload)| (session, payload, lac))
-    };
-    lacs.iter().zip(expected).flat_map(of)
 }
 
 #[test]

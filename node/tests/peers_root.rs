@@ -1,8 +1,9 @@
 //! Tests the peer transport when the network drops all packets, in its own network namespace. Needs root.
 
+mod namespace;
+
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use holdfast_members::peers::{
     Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig, PeersHandle, StoredMembership,
 };
 use holdfast_telemetry::metrics::Metrics;
-use nix::sched::{CloneFlags, unshare};
+
+use namespace::{enter_new_namespace, ip};
 
 const CLUSTER: &str = "c-1";
 
@@ -81,19 +83,13 @@ fn start(
     (PeerTransport::start(config, downs.clone()).expect("started"), downs)
 }
 
-fn ip(args: &str) {
-    let status = Command::new("ip").args(args.split(' ')).status().expect("ip runs");
-    assert!(status.success(), "ip {args}");
-}
-
 /// Without a FIN or a reset, the connection times out, is not reported as refused, and is later
 /// re-established.
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn connection_times_out_and_recovers_after_a_network_outage() {
     let test = thread::spawn(|| {
-        unshare(CloneFlags::CLONE_NEWNET).expect("root");
-        ip("link set lo up");
+        let _guard = enter_new_namespace();
         let dir = tempfile::tempdir().expect("a temporary directory");
         let validity = Validity::starting_at(time::OffsetDateTime::now_utc());
         let authority = CertificateAuthority::new(CLUSTER, validity).expect("a CA");

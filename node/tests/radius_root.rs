@@ -1,8 +1,9 @@
 //! Tests a change of the route to a RADIUS server at run time, in its own network namespace. Needs root.
 
+mod namespace;
+
 use std::assert_matches;
 use std::net::UdpSocket;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
@@ -12,23 +13,18 @@ use holdfast_aaa::radius::request::RequestContent;
 use holdfast_aaa::radius::{Builder, Code, verify_request};
 use holdfast_config::{Requirement, Secret, Transport};
 use holdfast_radius_client::{RadiusHandle, RadiusOutcome};
-use nix::sched::{CloneFlags, unshare};
+
+use namespace::{enter_new_namespace, ip};
 
 const SERVER: &str = "198.51.100.1";
 const SECRET: &[u8] = b"s3cret";
 /// Longer than any step of the test. No assertion depends on timing.
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
-fn ip(arguments: &str) {
-    let output = Command::new("ip").args(arguments.split(' ')).output().expect("iproute2 is installed");
-    assert!(output.status.success(), "ip {arguments}: {output:?}");
-}
-
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn source_address_of_requests_follows_the_current_route() {
-    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-    ip("link set lo up");
+    let _guard = enter_new_namespace();
     for uplink in ["10.1.1.2", "10.2.1.2"] {
         ip(&format!("addr add {uplink}/32 dev lo"));
     }

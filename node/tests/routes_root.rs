@@ -1,21 +1,18 @@
 //! Tests the netlink route lookups that a node uses, in their own network namespace. Needs root.
 
+mod namespace;
+
 use std::net::IpAddr;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use holdfast_io::netlink::{MatchedRoute, Netlink};
-use nix::sched::{CloneFlags, unshare};
+
+use namespace::{enter_new_namespace, ip};
 
 /// The local address that LACs connect to. [`OTHER`] is a local address that they do not use.
 const OWN: &str = "192.0.2.1";
 const OTHER: &str = "10.1.1.2";
 const LAC: &str = "10.10.1.1";
-
-fn ip(arguments: &str) {
-    let output = Command::new("ip").args(arguments.split(' ')).output().expect("iproute2 is installed");
-    assert!(output.status.success(), "ip {arguments}: {output:?}");
-}
 
 fn index(device: &str) -> u32 {
     nix::net::if_::if_nametoindex(device).expect("the device exists")
@@ -49,14 +46,13 @@ impl RouteLookup {
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn route_lookup_respects_prefixes_rules_route_types_and_carrier() {
-    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
+    let _guard = enter_new_namespace();
     for side in [1, 2] {
         ip(&format!("link add r{side} type veth peer name far{side}"));
         ip(&format!("addr add 10.{side}.1.2/24 dev r{side}"));
         ip(&format!("link set r{side} up"));
         ip(&format!("link set far{side} up"));
     }
-    ip("link set lo up");
     ip("addr add 192.0.2.1/32 dev lo");
     let mut lookup = RouteLookup(Netlink::open().expect("a socket"));
     let (r1, r2) = (Some(index("r1")), Some(index("r2")));

@@ -200,7 +200,7 @@ fn coalesced_upstream_packets_are_segmented_back_unchanged() {
     let mut sent = Vec::new();
     for number in 0..5 {
         let (datagrams, packets) = burst(number * BURST / 6, if number < 3 { usize::MAX } else { 11 });
-        lac.send_super_packet(&datagrams, (LENGTH + 10) as u16, lns.address());
+        send_burst(&lac.socket, &datagrams, (LENGTH + 10) as u16, lns.address());
         sent.extend(packets);
     }
     let received: Vec<Vec<u8>> = sent.iter().map(|_| next_core_packet(&device)).collect();
@@ -250,7 +250,7 @@ fn a_tcp_connection_of_a_subscriber_carries_bursts() {
         .zip(octets.chunks(1000))
         .flat_map(|(at, chunk)| segment(100 + at * 1000, theirs, 0x10, chunk))
         .collect();
-    lac.send_super_packet(&burst, 1050, lns.address());
+    send_burst(&lac.socket, &burst, 1050, lns.address());
     let mut read = vec![0; octets.len()];
     stream.read_exact(&mut read).expect("all data arrives");
     assert!(read == octets);

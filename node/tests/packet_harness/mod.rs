@@ -3,7 +3,7 @@
 #![allow(dead_code)] // each test binary uses only a part
 
 use std::io::{IoSlice, IoSliceMut};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -217,15 +217,14 @@ impl Lac {
         let (length, tos) = (message.bytes, tos.expect("the kernel reports the TOS"));
         (buffer[..length].to_vec(), tos)
     }
+}
 
-    /// Sends all `datagrams`, each of `size` octets, as one GSO super-packet.
-    pub(crate) fn send_super_packet(&self, datagrams: &[u8], size: u16, to: SocketAddr) {
-        let slices = [IoSlice::new(datagrams)];
-        let control = [ControlMessage::UdpGsoSegments(&size)];
-        let to = SockaddrStorage::from(to);
-        let sent = sendmsg(self.socket.as_raw_fd(), &slices, &control, MsgFlags::empty(), Some(&to));
-        assert_eq!(sent, Ok(datagrams.len()));
-    }
+/// Sends `payload` in one call with UDP GSO, as datagrams of `size` bytes.
+pub(crate) fn send_burst(socket: &UdpSocket, payload: &[u8], size: u16, to: SocketAddr) {
+    let (slices, control) = ([IoSlice::new(payload)], [ControlMessage::UdpGsoSegments(&size)]);
+    let to = SockaddrStorage::from(to);
+    let sent = sendmsg(socket.as_raw_fd(), &slices, &control, MsgFlags::empty(), Some(&to));
+    assert_eq!(sent, Ok(payload.len()));
 }
 
 /// An unsequenced data message.
@@ -262,8 +261,4 @@ pub(crate) fn ping(from: [u8; 4], to: Ipv4Addr, sequence: u16, payload: usize, t
 pub(crate) fn set_checksum(packet: &mut [u8]) {
     let header = etherparse::Ipv4HeaderSlice::from_slice(packet).expect("well formed").to_header();
     packet[10..12].copy_from_slice(&header.calc_header_checksum().to_be_bytes());
-}
-
-pub(crate) fn is_ipv6(address: SocketAddr) -> bool {
-    matches!(address.ip(), IpAddr::V6(_))
 }
