@@ -4,18 +4,14 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use holdfast_ppp_client::Client;
+use holdfast_protocol::CallEnd;
 use holdfast_protocol::iana::error_code;
-use holdfast_protocol::message::{Cdn, Icrq, Message};
-use holdfast_protocol::{CallEnd, SessionId};
+use holdfast_protocol::message::{Icrq, Message};
 use holdfast_telemetry::metrics::{Counter, Limit};
 
 use crate::commit_before_reply::online;
-use crate::seconds;
 use crate::world::{InFlightProposalFate, ProposalDelivery, World};
-
-fn session(id: u16) -> SessionId {
-    SessionId::new(id).expect("not zero")
-}
+use crate::{seconds, session};
 
 fn icrq(id: u16) -> Message {
     Message::Icrq(Icrq {
@@ -33,10 +29,7 @@ fn icrq(id: u16) -> Message {
 /// Returns the result and error codes of the CDN that ended the LAC's call.
 pub(crate) fn cdn_codes(world: &World, lac: usize, id: u16) -> Option<(u16, Option<u16>)> {
     match &world.lacs[lac].line.calls[&session(id)].end {
-        Some(CallEnd::Peer(Some(cdn))) => {
-            let Cdn { result, .. } = &**cdn;
-            Some((result.result, result.error))
-        }
+        Some(CallEnd::Peer(Some(cdn))) => Some((cdn.result.result, cdn.result.error)),
         _ => None,
     }
 }
@@ -151,9 +144,7 @@ fn call_cleared_while_its_setup_is_being_committed_leaves_no_state() {
     world.run_until(seconds(5), |world| world.held() > 0);
     world.at_lac(0, |lac, now| lac.hang_up(now, session(1)));
     world.run_for(std::time::Duration::from_millis(50));
-    let held = world.held();
-    world.delivery = ProposalDelivery::Open;
-    world.release(held);
+    world.open_delivery();
     world.run_for(seconds(5));
     assert_eq!(world.table().session_count(), 0);
     assert!(world.sessions().is_empty());
@@ -170,18 +161,12 @@ fn freed_session_id_is_not_reused_immediately() {
     for call in 1..=200 {
         world.at_lac(0, |lac, now| lac.place_call(now, call));
         world.run_for(std::time::Duration::from_millis(100));
-        let call = &world.lacs[0].line.calls[&session(call)];
-        assert!(seen.insert(call.peer.expect("answered")), "an ID was reused within a minute");
-        let id = session(call_id(&world));
-        world.at_lac(0, |lac, now| lac.hang_up(now, id));
+        let peer = world.lacs[0].line.calls[&session(call)].peer;
+        assert!(seen.insert(peer.expect("answered")), "an ID was reused within a minute");
+        world.at_lac(0, |lac, now| lac.hang_up(now, session(call)));
         world.run_for(std::time::Duration::from_millis(50));
     }
     assert_eq!(world.actor_restarts(), 0);
-}
-
-/// The LAC's id of the call placed last.
-fn call_id(world: &World) -> u16 {
-    world.lacs[0].line.calls.keys().last().expect("a call").get()
 }
 
 #[test]

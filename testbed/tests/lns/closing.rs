@@ -12,9 +12,7 @@ use holdfast_telemetry::metrics::Counter;
 
 use crate::commit_before_reply::online;
 use crate::seconds;
-use crate::world::{Impairment, InFlightProposalFate};
-
-const TOTAL_LOSS: Impairment = Impairment { loss: 100, duplication: 0, reordering: 0 };
+use crate::world::{Impairment, InFlightProposalFate, TOTAL_LOSS};
 
 #[test]
 fn s_27_closed_tunnel_acknowledges_for_31_s_across_a_restart() {

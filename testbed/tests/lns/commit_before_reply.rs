@@ -53,9 +53,7 @@ fn ipcp_configure_ack_waits_for_the_commit() {
     world.run_for(seconds(5));
     assert!(!world.lacs[0].first().client.is_up());
     assert!(world.held() > 0);
-    let held = world.held();
-    world.delivery = ProposalDelivery::Open;
-    world.release(held);
+    world.open_delivery();
     world.run_for(seconds(5));
     let client = &world.lacs[0].first().client;
     assert_eq!((client.ups, client.downs), (1, 0));
@@ -69,9 +67,7 @@ fn terminate_ack_waits_for_the_commit() {
     world.at_client(0, 1, |client, now| client.hang_up(now));
     world.run_for(seconds(1));
     assert_eq!(world.sent.len(), sent, "Terminate-Ack before the row was closed");
-    let held = world.held();
-    world.delivery = ProposalDelivery::Open;
-    world.release(held);
+    world.open_delivery();
     world.run_for(seconds(10));
     assert!(world.lacs[0].first().over, "the call is cleared");
     assert_eq!(world.table().session_count(), 0);
@@ -85,8 +81,7 @@ fn s_41_hello_is_acknowledged_after_the_commit() {
     world.inject_message(0, None, holdfast_protocol::message::Message::Hello);
     world.run_for(SHORT_WAIT);
     assert_eq!(world.control_messages_sent(), sent);
-    let held = world.held();
-    world.release(held);
+    world.release(world.held());
     world.run_for(SHORT_WAIT);
     assert_eq!(world.control_messages_sent(), sent + 1);
 }
@@ -105,8 +100,7 @@ fn lost_proposal_is_resent_after_100_ms_and_applied_once() {
     assert_eq!(world.proposed, proposed, "not before 100 ms");
     world.run_for(Duration::from_millis(320));
     assert_eq!(world.proposed, proposed + 2, "after 100 ms, and 200 ms later");
-    let held = world.held();
-    world.release(held);
+    world.release(world.held());
     world.run_for(SHORT_WAIT);
     let row = world.table().tunnel(tunnel).expect("a tunnel").row();
     assert_eq!(row.revision, revision + 1, "accepted once");

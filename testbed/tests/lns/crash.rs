@@ -1,6 +1,7 @@
 //! Crashes the LNS at every possible point: one run for each input that it handles. Call setup must still
 //! complete, and open sessions must stay open without renegotiation.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use holdfast_lns::entropy::SeededRng;
@@ -10,6 +11,21 @@ use holdfast_protocol::avp::ResultCode;
 
 use crate::seconds;
 use crate::world::{Impairment, InFlightProposalFate, ScheduledCrash, World};
+
+/// Both moments and all fates of the proposals, for a crash after each of these inputs.
+fn crashes(inputs: Range<usize>) -> Vec<ScheduledCrash> {
+    let mut crashes = Vec::new();
+    for after in inputs {
+        for in_flight in InFlightProposalFate::ALL {
+            crashes.extend([false, true].map(|sends_output| ScheduledCrash {
+                after,
+                sends_output,
+                in_flight,
+            }));
+        }
+    }
+    crashes
+}
 
 fn dial_in(crash: Option<ScheduledCrash>) -> World {
     let mut world = World::new(1);
@@ -60,16 +76,7 @@ fn a_crash_after_any_input_loses_no_session() {
         world.steps
     };
     assert!(inputs > 30, "{inputs}");
-    for after in 0..inputs {
-        for in_flight in
-            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
-        {
-            for sends_output in [false, true] {
-                let crash = ScheduledCrash { after, sends_output, in_flight };
-                survives(crash);
-            }
-        }
-    }
+    crashes(0..inputs).into_iter().for_each(survives);
 }
 
 /// Checks that, despite the crash, the subscriber comes online exactly once and stays online, and that its
@@ -92,23 +99,16 @@ fn survives(crash: ScheduledCrash) {
 
 #[test]
 fn crash_during_hang_up_leaves_no_state() {
-    for after in 0..40 {
-        for in_flight in
-            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
-        {
-            for sends_output in [false, true] {
-                let mut world = dial_in(None);
-                world.run_for(seconds(2));
-                world.crash = Some(ScheduledCrash { after: world.steps + after, sends_output, in_flight });
-                world.at_client(0, 1, |client, now| client.hang_up(now));
-                world.run_for(seconds(60));
-                let crash = (after, in_flight, sends_output);
-                assert_eq!(world.table().session_count(), 0, "{crash:?}: the session leaked");
-                assert!(world.sessions().is_empty(), "{crash:?}");
-                assert!(world.lacs[0].first().over, "{crash:?}: the LAC keeps the call");
-                assert!(world.lacs[0].closed.is_none(), "{crash:?}: the tunnel is lost");
-            }
-        }
+    for crash in crashes(0..40) {
+        let mut world = dial_in(None);
+        world.run_for(seconds(2));
+        world.crash = Some(ScheduledCrash { after: world.steps + crash.after, ..crash });
+        world.at_client(0, 1, |client, now| client.hang_up(now));
+        world.run_for(seconds(60));
+        assert_eq!(world.table().session_count(), 0, "{crash:?}: the session leaked");
+        assert!(world.sessions().is_empty(), "{crash:?}");
+        assert!(world.lacs[0].first().over, "{crash:?}: the LAC keeps the call");
+        assert!(world.lacs[0].closed.is_none(), "{crash:?}: the tunnel is lost");
     }
 }
 
@@ -117,19 +117,13 @@ fn crash_during_hang_up_leaves_no_state() {
 #[test]
 fn crash_does_not_undo_a_committed_disconnect() {
     let (mut ended, mut undecided) = (0, 0);
-    for after in 0..40 {
-        for in_flight in
-            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
-        {
-            for sends_output in [false, true] {
-                let mut world = dial_in(None);
-                world.run_for(seconds(2));
-                let crash = ScheduledCrash { after: world.steps + after, sends_output, in_flight };
-                match disconnect_with_crash(&mut world, crash) {
-                    true => ended += 1,
-                    false => undecided += 1,
-                }
-            }
+    for crash in crashes(0..40) {
+        let mut world = dial_in(None);
+        world.run_for(seconds(2));
+        let crash = ScheduledCrash { after: world.steps + crash.after, ..crash };
+        match disconnect_with_crash(&mut world, crash) {
+            true => ended += 1,
+            false => undecided += 1,
         }
     }
     assert!(ended > undecided && undecided > 0, "{ended} and {undecided}");
@@ -162,9 +156,7 @@ fn disconnect_with_crash(world: &mut World, crash: ScheduledCrash) -> bool {
 #[test]
 fn crash_during_tunnel_teardown_leaves_no_state() {
     for after in 0..24 {
-        for in_flight in
-            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
-        {
+        for in_flight in InFlightProposalFate::ALL {
             let mut world = dial_in(None);
             world.run_for(seconds(2));
             world.crash =
@@ -191,9 +183,7 @@ fn repeated_crashes_lose_no_established_session() {
         }
         let mut rng = SeededRng::new(seed);
         for _ in 0..40 {
-            let in_flight =
-                [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
-                    [rng.next_u64() as usize % 3];
+            let in_flight = InFlightProposalFate::ALL[rng.next_u64() as usize % 3];
             world.crash = Some(ScheduledCrash {
                 after: world.steps + rng.next_u64() as usize % 200,
                 sends_output: rng.next_u64().is_multiple_of(2),

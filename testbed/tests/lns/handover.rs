@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use holdfast_lns::handover_timing::HandoverPhase;
 use holdfast_ppp_client::Client;
-use holdfast_protocol::SessionId;
 use holdfast_telemetry::metrics::Counter;
 
 use crate::commit_before_reply::online;
-use crate::seconds;
 use crate::world::{InFlightProposalFate, World};
+use crate::{seconds, session};
 
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
@@ -24,11 +23,11 @@ fn hold(world: &mut World, holds_calls: bool) {
 }
 
 fn client(world: &World, call: u16) -> &Client {
-    &world.lacs[0].line.calls[&SessionId::new(call).expect("not zero")].client
+    &world.lacs[0].line.calls[&session(call)].client
 }
 
 fn is_answered(world: &World, call: u16) -> bool {
-    world.lacs[0].line.calls[&SessionId::new(call).expect("not zero")].peer.is_some()
+    world.lacs[0].line.calls[&session(call)].peer.is_some()
 }
 
 #[test]
@@ -69,8 +68,7 @@ fn call_deferred_for_a_handover_does_not_delay_later_messages() {
     hold(&mut world, true);
     world.at_lac(0, |lac, now| lac.place_call(now, 2));
     world.run_for(SHORT_WAIT);
-    let first = SessionId::new(1).expect("not zero");
-    world.at_lac(0, |lac, now| lac.hang_up(now, first));
+    world.at_lac(0, |lac, now| lac.hang_up(now, session(1)));
     world.run_for(SHORT_WAIT);
     assert_eq!(world.table().session_count(), 1, "only the waiting call remains");
 }
@@ -104,8 +102,7 @@ fn renegotiation_is_tracked_as_a_setup_in_progress() {
     world.at_client(0, 1, |client, now| client.dial(now));
     world.run_for(seconds(2));
     assert!(has_setup_in_progress(&world));
-    let first = SessionId::new(1).expect("not zero");
-    world.at_lac(0, |lac, now| lac.hang_up(now, first));
+    world.at_lac(0, |lac, now| lac.hang_up(now, session(1)));
     world.run_for(SHORT_WAIT);
     assert!(!has_setup_in_progress(&world), "a cleared call is not in setup");
 }

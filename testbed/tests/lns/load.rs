@@ -4,7 +4,7 @@
 //! Nearly all succeed thanks to the retransmissions of RFC 2661 §5.8 (six tries in 31 s) and of PPP (ten
 //! tries). The only allowed cause of failure is exhausted retransmissions.
 
-use holdfast_lab::caller::{Call, ScriptedLac};
+use holdfast_lab::caller::Call;
 use holdfast_protocol::CloseReason;
 
 use crate::seconds;
@@ -16,11 +16,7 @@ const CALLS: u16 = 100;
 const LOSSY: Impairment = Impairment { loss: 5, duplication: 2, reordering: 5 };
 
 fn all_calls(world: &World) -> impl Iterator<Item = (usize, &Call)> {
-    let of_lac = |(number, lac)| {
-        let lac: &ScriptedLac = lac;
-        lac.line.calls.values().map(move |call| (number, call))
-    };
-    world.lacs.iter().enumerate().flat_map(of_lac)
+    world.lacs.iter().enumerate().flat_map(|(at, lac)| lac.line.calls.values().map(move |call| (at, call)))
 }
 
 /// Returns whether the tunnel's control channel timed out on either side, or its setup exceeded ten seconds.

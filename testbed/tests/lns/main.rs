@@ -18,6 +18,12 @@ mod world;
 
 use std::time::Duration;
 
+use holdfast_protocol::SessionId;
+
 const fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
+}
+
+const fn session(id: u16) -> SessionId {
+    SessionId::new(id).expect("not zero")
 }

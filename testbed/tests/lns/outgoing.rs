@@ -36,9 +36,7 @@ fn s_81_outgoing_call_survives_a_crash_after_any_input() {
     assert_eq!(numbers, [b"0800"]);
     assert!(tunnel.sessions().all(|(_, row)| (row.tx_speed, row.rx_speed) == (0, 0)));
     for after in 0..baseline.steps {
-        for in_flight in
-            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
-        {
+        for in_flight in InFlightProposalFate::ALL {
             let crash = ScheduledCrash { after, sends_output: true, in_flight };
             let mut world = World::new(1);
             world.crash = Some(crash);

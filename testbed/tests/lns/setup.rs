@@ -6,9 +6,7 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::avp::ResultCode;
 
 use crate::seconds;
-use crate::world::{Impairment, InFlightProposalFate, ProposalDelivery, World};
-
-const TOTAL_LOSS: Impairment = Impairment { loss: 100, duplication: 0, reordering: 0 };
+use crate::world::{Impairment, InFlightProposalFate, ProposalDelivery, TOTAL_LOSS, World};
 
 #[test]
 fn s_10_sccrq_repeated_before_the_commit_creates_one_tunnel() {

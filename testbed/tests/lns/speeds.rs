@@ -27,9 +27,7 @@ fn stored(world: &World) -> (u64, u64, bool) {
 #[test]
 fn speed_update_survives_a_crash_after_any_input() {
     for after in 0..8 {
-        for in_flight in
-            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
-        {
+        for in_flight in InFlightProposalFate::ALL {
             let mut world = online();
             world.crash = Some(ScheduledCrash { after: world.steps + after, sends_output: true, in_flight });
             report(&mut world, 8_000_000, 1_000_000);

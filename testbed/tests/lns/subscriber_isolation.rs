@@ -9,11 +9,10 @@ use holdfast_lns::entropy::SeededRng;
 use holdfast_lns::hold_down_transfer::ReusedPrefix;
 use holdfast_lns::rows::ipv6::PrefixKind;
 use holdfast_lns::session::AuthorizedLogin;
-use holdfast_protocol::SessionId;
 
 use crate::commit_before_reply::online;
-use crate::seconds;
 use crate::world::{FIRST_BAD_CALL, World};
+use crate::{seconds, session};
 
 const GOOD: u16 = 12;
 const STEP: Duration = Duration::from_millis(150);
@@ -40,7 +39,7 @@ fn dial_in(seed: u64, bad_records: bool) -> (Vec<LinkEventCounts>, World) {
     }
     world.run_for(seconds(20));
     let seen = (1..=GOOD).map(|call| {
-        let call = &world.lacs[0].line.calls[&id(call)];
+        let call = &world.lacs[0].line.calls[&session(call)];
         (call.client.lcp_requests, call.client.ups, call.client.downs)
     });
     (seen.collect(), world)
@@ -54,7 +53,7 @@ fn disturb(world: &mut World, call: u16, rng: &mut SeededRng) {
     match rng.next_u64() % 5 {
         0 => world.at_client(0, one, |client, now| client.hang_up(now)),
         1 => world.at_client(0, one, |client, now| client.dial(now)),
-        2 => world.at_lac(0, |lac, now| lac.hang_up(now, id(one))),
+        2 => world.at_lac(0, |lac, now| lac.hang_up(now, session(one))),
         3 => {
             let octets = rng.next_u64().to_be_bytes();
             let frame = [&[0xc0, 0x21][..], &octets].concat();
@@ -62,10 +61,6 @@ fn disturb(world: &mut World, call: u16, rng: &mut SeededRng) {
         }
         _ => {}
     }
-}
-
-fn id(call: u16) -> SessionId {
-    SessionId::new(call).expect("not zero")
 }
 
 #[test]
@@ -94,7 +89,7 @@ const FIRST: [u8; 4] = [10, 16, 1, 1];
 fn reassign_address(record: fn(&mut AuthorizedLogin)) -> World {
     let mut world = online();
     assert_eq!(world.lacs[0].first().client.address().octets(), FIRST);
-    world.at_lac(0, |lac, now| lac.hang_up(now, id(1)));
+    world.at_lac(0, |lac, now| lac.hang_up(now, session(1)));
     world.run_for(seconds(1));
     world.records.insert(user(2), record);
     world.at_lac(0, |lac, now| lac.place_call(now, 2));
@@ -111,7 +106,7 @@ fn explicitly_reassigned_address_skips_the_reuse_delay() {
             from: user(1).to_string().into_bytes(),
         }];
     });
-    let client = &world.lacs[0].line.calls[&id(2)].client;
+    let client = &world.lacs[0].line.calls[&session(2)].client;
     let once = world.lacs[0].first().client.lcp_requests;
     assert_eq!((client.address().octets(), client.ups), (FIRST, 1));
     assert_eq!(client.lcp_requests, once);

@@ -11,8 +11,7 @@ mod bad_radius_records;
 mod invariants;
 mod process;
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,6 +63,8 @@ pub(crate) struct Impairment {
     pub reordering: u64,
 }
 
+pub(crate) const TOTAL_LOSS: Impairment = Impairment { loss: 100, duplication: 0, reordering: 0 };
+
 /// How the fixture delivers proposals (the changes that tunnels and sessions request) to the session table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ProposalDelivery {
@@ -84,6 +85,10 @@ pub(crate) enum InFlightProposalFate {
     Applied,
     /// The proposals arrive after the new process has taken over.
     Late,
+}
+
+impl InFlightProposalFate {
+    pub(crate) const ALL: [Self; 3] = [Self::Lost, Self::Applied, Self::Late];
 }
 
 /// A scheduled crash of the LNS.
@@ -145,8 +150,8 @@ pub(crate) struct World {
     /// The Session-Octets-Limit of each Access-Accept.
     pub quota: Option<u32>,
     held: Vec<TableProposal>,
-    arrivals: BTreeMap<u64, ArrivingMessage>,
-    order: BinaryHeap<Reverse<(Duration, u64)>>,
+    /// By time of arrival, and then in the order of sending.
+    arrivals: BTreeMap<(Duration, u64), ArrivingMessage>,
     next_arrival: u64,
     timers: TimerTable<Timer>,
     rng: SeededRng,
@@ -180,7 +185,6 @@ impl World {
             quota: None,
             held: Vec::new(),
             arrivals: BTreeMap::new(),
-            order: BinaryHeap::new(),
             next_arrival: 0,
             timers: TimerTable::default(),
             rng: SeededRng::new(seed),
@@ -402,19 +406,15 @@ impl World {
     /// Handles the next event up to time `end`. Returns `false` if there is none.
     fn step_until(&mut self, end: Duration) -> bool {
         self.timers.set(Timer::Lns, self.lns.poll_timeout());
-        let arrival = self.order.peek().map(|Reverse((at, _))| *at);
+        let arrival = self.arrivals.keys().next().map(|(at, _)| *at);
         let timer = self.timers.poll_timeout();
         let Some(next) = arrival.into_iter().chain(timer).min().filter(|next| *next <= end) else {
             return false;
         };
         self.set_time(self.now.max(next));
         if arrival == Some(next) {
-            let Some(Reverse((_, number))) = self.order.pop() else {
-                return true;
-            };
-            if let Some(arrival) = self.arrivals.remove(&number) {
-                self.on_arrival(arrival);
-            }
+            let (_, arrival) = self.arrivals.pop_first().expect("it is due");
+            self.on_arrival(arrival);
         } else if let Some(timer) = self.timers.pop_due(self.now) {
             self.on_timer(timer);
         }
@@ -472,8 +472,7 @@ impl World {
 
     fn schedule(&mut self, after: Duration, arrival: ArrivingMessage) {
         self.next_arrival += 1;
-        self.arrivals.insert(self.next_arrival, arrival);
-        self.order.push(Reverse((self.now + after, self.next_arrival)));
+        self.arrivals.insert((self.now + after, self.next_arrival), arrival);
     }
 
     fn send(&mut self, arrival: impl Fn() -> ArrivingMessage) {

@@ -58,6 +58,12 @@ impl World {
         }
     }
 
+    /// Delivers all held proposals, and holds no further ones.
+    pub(crate) fn open_delivery(&mut self) {
+        self.delivery = ProposalDelivery::Open;
+        self.release(self.held());
+    }
+
     /// Makes the held proposals lose their results, as when a commit completes only after a loss of the
     /// quorum.
     pub(crate) fn forget_held(&mut self) {
@@ -74,7 +80,7 @@ impl World {
 
     /// Crashes the process and starts a new one.
     pub(crate) fn restart(&mut self, in_flight: InFlightProposalFate) {
-        let is_taken = |_: &u64, arrival: &mut ArrivingMessage| {
+        let is_taken = |_: &_, arrival: &mut ArrivingMessage| {
             matches!(arrival, ArrivingMessage::Table(_)) && !matches!(in_flight, InFlightProposalFate::Late)
         };
         let in_transit: Vec<_> = self.arrivals.extract_if(.., is_taken).collect();
