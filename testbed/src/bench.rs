@@ -1,6 +1,7 @@
 //! The `bench` command: forwarding rates compared with l2tpns, session setup rate, and memory and CPU per
 //! session. The daemon runs with its durable Raft log.
 
+mod background;
 mod churn;
 mod cluster;
 mod console;
@@ -24,11 +25,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
-use holdfast_lab::node_config::{NodeUnderTest, USER};
+use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use holdfast_lab::{cleanup, node_program};
 
 use crate::restart::Error;
 
+pub(crate) use background::BackgroundThreads;
 pub use cluster::cluster;
 pub(crate) use forwarding::cpu::CpuTime;
 pub(crate) use forwarding::{FAST_PATH_SHARE, ForwardingOptions, ServerKind, quick_case_names, results};
@@ -310,12 +312,15 @@ impl Options {
     }
 }
 
-/// Starts a new node and a simulator with `sessions` subscribers.
-fn start(setting: &BenchParams, sessions: u32) -> Result<(NodeUnderTest, Simulator), Error> {
-    let mut node = NodeUnderTest::new(&setting.program)?;
+/// The command that makes every session ping `host` at this interval, and none at the fast one. 0 stops the pings.
+pub(crate) fn ping_every(interval_ms: u64, host: Option<Ipv4Addr>) -> Command {
+    Command::Ping { interval_ms, host, fast_sessions: 0, fast_interval_us: 0 }
+}
+
+fn start_node(program: &Path, settings: &Settings) -> Result<NodeUnderTest, Error> {
+    let mut node = NodeUnderTest::with(program, settings)?;
     node.daemon.start()?;
-    let simulator = start_simulator(setting, &node, sessions)?;
-    Ok((node, simulator))
+    Ok(node)
 }
 
 /// Starts a simulator with `sessions` subscribers for a running node. Each simulator gets a new source

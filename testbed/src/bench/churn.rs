@@ -4,11 +4,11 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use holdfast_lab::load_generator::{Command, HangUpMethod, LoadGeneratorConfig, Simulator};
-use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use holdfast_lab::node_config::Settings;
 use serde::Serialize;
 
 use super::radius::MockRadiusServer;
-use super::{BenchParams, LACS};
+use super::{BenchParams, LACS, start_node};
 use crate::restart::Error;
 
 /// Much of what a node remembers expires by time, so its level depends on this rate.
@@ -36,11 +36,10 @@ pub(super) fn run(
     print: impl Fn(&MemoryAfterCalls) -> serde_json::Result<()>,
 ) -> Result<(), Error> {
     let radius = MockRadiusServer::start().map_err(io::Error::other)?;
-    let mut node = NodeUnderTest::with(
+    let node = start_node(
         &setting.program,
         &Settings { sections: radius.section(), pool: POOL, ..Settings::default() },
     )?;
-    node.daemon.start()?;
     for round in 1..=calls.div_ceil(setting.sessions) {
         let plan = LoadGeneratorConfig {
             target: node.daemon.address(),

@@ -8,12 +8,12 @@ use std::{fmt, fs, io, thread};
 
 use holdfast_host::command::run;
 use holdfast_host::process::poll;
-use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use holdfast_lab::node_config::Settings;
 use serde::Serialize;
 
 use super::radius::MockRadiusServer;
 use super::setup::STOPS_SENT_AFTER;
-use super::{BenchParams, open_tunnels, start_simulator_as};
+use super::{BenchParams, open_tunnels, start_node, start_simulator_as};
 use crate::restart::Error;
 
 const CALLS: u32 = 2_000;
@@ -73,8 +73,7 @@ fn record(setting: &BenchParams, program: &Path) -> Result<String, Error> {
     // A node pauses its line measurements while calls arrive at full speed, but not at callgrind's.
     let sections = radius.section() + super::probes::OFF;
     let settings = Settings { shards: 1, sections, launcher, ..Settings::default() };
-    let mut node = NodeUnderTest::with(program, &settings)?;
-    node.daemon.start()?;
+    let node = start_node(program, &settings)?;
     let pid = format!("--pid={}", node.daemon.pid().unwrap_or_default());
     let tell = |words: &[&str]| run(Command::new("vgdb").arg(&pid).args(words)).map_err(io::Error::other);
 

@@ -18,7 +18,7 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use serde::Serialize;
 
-use super::BenchParams;
+use super::{BenchParams, start_node};
 use crate::restart::Error;
 
 const SESSIONS_PER_TUNNEL: u32 = 5;
@@ -183,8 +183,7 @@ fn measure_reconnect(
 ) -> Result<ReconnectResult, Error> {
     let tunnels = sessions.div_ceil(SESSIONS_PER_TUNNEL);
     let lacs = lacs.unwrap_or_else(|| tunnels.div_ceil(TUNNELS_PER_LAC)).max(1);
-    let mut node = NodeUnderTest::with(&setting.program, &Settings::with_default_admission())?;
-    node.daemon.start()?;
+    let node = start_node(&setting.program, &Settings::with_default_admission())?;
     let mut old = dial_existing(setting, &node)?;
     let mut simulators = simulators(setting, &node, sessions, tunnels, lacs)?;
     sleep(SETTLE_TIME);
@@ -199,7 +198,7 @@ fn measure_reconnect(
         silent += simulator.check(CHECK_TIMEOUT)?.sessions_silent();
     }
     let old = check_existing(&mut old)?;
-    let errors = error_counters(&node)?;
+    let troubles = node_api::error_counters(&node.status().map_err(std::io::Error::other)?);
     let longest = |metric: fn(&SimulatorReport) -> f64| reports.iter().map(metric).fold(0.0, f64::max);
     let sum = |metric: fn(&SimulatorReport) -> u64| reports.iter().map(metric).sum();
     let seconds = longest(|report| report.bring_up_ms) / 1000.0;
@@ -217,7 +216,7 @@ fn measure_reconnect(
         sessions_failed: sum(|report| report.sessions_failed),
         failures: failures(&reports),
         retransmitted: sum(|report| report.retransmitted),
-        troubles: errors,
+        troubles,
         old,
     })
 }
@@ -317,10 +316,4 @@ fn failures(reports: &[SimulatorReport]) -> BTreeMap<String, u64> {
         *all.entry(reason.clone()).or_default() += calls;
     }
     all
-}
-
-/// Returns the node's non-zero counters of drops, rejections and reached limits.
-fn error_counters(node: &NodeUnderTest) -> Result<BTreeMap<String, u64>, Error> {
-    let status = node.status().map_err(std::io::Error::other)?;
-    Ok(node_api::error_counters(&status))
 }

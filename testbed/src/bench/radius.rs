@@ -9,13 +9,14 @@ use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use holdfast_aaa::radius::{Builder, Code, Packet};
 use holdfast_config::radius_attributes::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
 use holdfast_host::{Error, Result};
 use holdfast_lab::namespace::Namespace;
+
+use super::BackgroundThreads;
 
 /// The RADIUS shared secret.
 pub(crate) const SECRET: &str = "bench";
@@ -33,15 +34,9 @@ const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A running server; it ends when dropped.
 #[derive(Debug)]
 pub(crate) struct MockRadiusServer {
-    shared: Arc<ServerState>,
-    threads: Vec<JoinHandle<()>>,
+    starts: Arc<AtomicUsize>,
+    _threads: BackgroundThreads,
     ports: [u16; 2],
-}
-
-#[derive(Debug, Default)]
-struct ServerState {
-    stop: AtomicBool,
-    starts: AtomicUsize,
 }
 
 impl MockRadiusServer {
@@ -64,21 +59,21 @@ impl MockRadiusServer {
     }
 
     fn serve(sockets: [UdpSocket; 2], first: Option<Ipv4Addr>) -> Result<Self> {
-        let shared = Arc::new(ServerState::default());
-        let (mut threads, mut ports) = (Vec::new(), [0; 2]);
+        let starts = Arc::<AtomicUsize>::default();
+        let (mut threads, mut ports) = (BackgroundThreads::default(), [0; 2]);
         for (socket, port) in sockets.into_iter().zip(&mut ports) {
             let prepared =
                 socket.set_read_timeout(Some(STOP_POLL_INTERVAL)).and_then(|()| socket.local_addr());
             *port = prepared.map_err(|source| Error::io("RADIUS", source))?.port();
-            let shared = shared.clone();
-            threads.push(std::thread::spawn(move || answer_all(&socket, first, &shared)));
+            let starts = starts.clone();
+            threads.spawn(move |stop| answer_all(&socket, first, &starts, stop));
         }
-        Ok(Self { shared, threads, ports })
+        Ok(Self { starts, _threads: threads, ports })
     }
 
     /// The number of sessions whose accounting Start has arrived.
     pub(crate) fn starts(&self) -> usize {
-        self.shared.starts.load(Ordering::Relaxed)
+        self.starts.load(Ordering::Relaxed)
     }
 
     /// Returns the `[[radius]]` section that points a node to this server.
@@ -90,20 +85,11 @@ impl MockRadiusServer {
     }
 }
 
-impl Drop for MockRadiusServer {
-    fn drop(&mut self) {
-        self.shared.stop.store(true, Ordering::Relaxed);
-        for thread in self.threads.drain(..) {
-            let _ = thread.join();
-        }
-    }
-}
-
-fn answer_all(socket: &UdpSocket, first: Option<Ipv4Addr>, shared: &ServerState) {
+fn answer_all(socket: &UdpSocket, first: Option<Ipv4Addr>, starts: &AtomicUsize, stop: &AtomicBool) {
     let mut buffer = [0; 4096];
     let mut next = first;
     let mut started = HashSet::new();
-    while !shared.stop.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         let (length, from) = match socket.recv_from(&mut buffer) {
             Ok(received) => received,
             // The read timed out, or a client closed its socket before the reply arrived.
@@ -113,7 +99,7 @@ fn answer_all(socket: &UdpSocket, first: Option<Ipv4Addr>, shared: &ServerState)
         if let Some(session) = started_session(&buffer[..length])
             && started.insert(started.hasher().hash_one(session))
         {
-            shared.starts.fetch_add(1, Ordering::Relaxed);
+            starts.fetch_add(1, Ordering::Relaxed);
         }
         if let Some(octets) = answer(&buffer[..length], next) {
             if octets[0] == Code::ACCESS_ACCEPT.0 {

@@ -12,12 +12,13 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::{self, ANYCAST, ChaosFixture, ChaosLab};
-use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, OutageReport, Simulator};
+use holdfast_lab::load_generator::{LoadGeneratorConfig, OutageReport, Simulator};
 use holdfast_web::credentials;
 use serde::Serialize;
 
 use super::BenchParams;
 use super::radius::{self, FIXED_BLOCKS, FIXED_USER, MockRadiusServer};
+use crate::bench::ping_every;
 use crate::chaos;
 
 pub(super) use self::many_sessions::hold;
@@ -173,12 +174,7 @@ impl ScaleFixture {
 
     /// Stops the small simulator's pings, which use a third of a core.
     fn stop_pings(&mut self) -> Result<()> {
-        self.fixture.simulator.request(&Command::Ping {
-            interval_ms: 0,
-            host: None,
-            fast_sessions: 0,
-            fast_interval_us: 0,
-        })?;
+        self.fixture.simulator.request(&ping_every(0, None))?;
         Ok(())
     }
 

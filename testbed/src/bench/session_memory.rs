@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use holdfast_lab::daemon::MemoryUsage;
 use holdfast_lab::load_generator::Simulator;
-use holdfast_lab::node_config::NodeUnderTest;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use serde::Serialize;
 
 use super::forwarding::cpu::CpuTime;
+use super::results::MinMedianMax;
 use super::setup::{self, SessionSetupResult};
-use super::{BenchParams, hang_up_all, open_tunnels, start};
+use super::{BenchParams, hang_up_all, open_tunnels, start_node, start_simulator};
 use crate::restart::Error;
 
 /// Number of sessions at the first memory measurement.
@@ -66,35 +67,6 @@ impl SetupRateComparison {
     }
 }
 
-/// Minimum, median and maximum over several rounds.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct MinMedianMax {
-    pub minimum: f64,
-    pub median: f64,
-    pub maximum: f64,
-}
-
-impl MinMedianMax {
-    /// Summarizes `values`, which must not be empty.
-    fn of(values: impl Iterator<Item = f64>) -> Self {
-        let mut values: Vec<f64> = values.collect();
-        values.sort_by(f64::total_cmp);
-        let middle = values.len() / 2;
-        let median = if values.len().is_multiple_of(2) {
-            f64::midpoint(values[middle - 1], values[middle])
-        } else {
-            values[middle]
-        };
-        Self { minimum: values[0], median, maximum: values[values.len() - 1] }
-    }
-}
-
-impl fmt::Display for MinMedianMax {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "median {:.2} (range {:.2} to {:.2})", self.median, self.minimum, self.maximum)
-    }
-}
-
 impl SessionMemoryResult {
     /// Whether every session came up, stayed and answered.
     pub(crate) fn is_complete(&self) -> bool {
@@ -133,10 +105,11 @@ impl fmt::Display for SessionMemoryResult {
             writeln!(f, "  after releasing all sessions: {}", round.after_release)?;
             writeln!(f, "  on a newly started node:      {}", round.fresh)?;
         }
+        let MinMedianMax { minimum, median, maximum } = self.rate_ratio;
         write!(
             f,
-            "  setup rate after releasing all sessions, relative to a newly started node: {} over {} rounds",
-            self.rate_ratio,
+            "  setup rate after releasing all sessions, relative to a newly started node: median {median:.2} \
+             (range {minimum:.2} to {maximum:.2}) over {} rounds",
             self.rounds.len()
         )
     }
@@ -145,7 +118,8 @@ impl fmt::Display for SessionMemoryResult {
 /// Holds `sessions` sessions for `time`, releases them, and compares the node with a fresh one.
 pub fn hold(setting: &BenchParams, sessions: u32, time: Duration) -> Result<SessionMemoryResult, Error> {
     let few = BASELINE_SESSIONS.min(sessions);
-    let (node, mut simulator) = start(setting, sessions.max(setting.sessions))?;
+    let node = start_node(&setting.program, &Settings::default())?;
+    let mut simulator = start_simulator(setting, &node, sessions.max(setting.sessions))?;
     open_tunnels(&mut simulator, setting.tunnels)?;
     dial_up_to(&mut simulator, setting, few)?;
     let memory_at_few = node.daemon.memory()?;
@@ -164,6 +138,7 @@ pub fn hold(setting: &BenchParams, sessions: u32, time: Duration) -> Result<Sess
     drop(simulator);
     let rounds = compare(setting, &node)?;
 
+    let ratios = Vec::from_iter(rounds.iter().map(SetupRateComparison::rate_ratio));
     let growth = memory_at_all.pss as f64 - memory_at_few.pss as f64;
     Ok(SessionMemoryResult {
         sessions,
@@ -179,7 +154,7 @@ pub fn hold(setting: &BenchParams, sessions: u32, time: Duration) -> Result<Sess
         sessions_silent: checked.sessions_silent(),
         control_channels_stuck: checked.control_channels_stuck(&report),
         memory_after_release,
-        rate_ratio: MinMedianMax::of(rounds.iter().map(SetupRateComparison::rate_ratio)),
+        rate_ratio: MinMedianMax::of(&ratios).expect("there are rounds"),
         rounds,
     })
 }

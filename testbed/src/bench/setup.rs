@@ -9,7 +9,7 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use serde::Serialize;
 
 use super::radius::MockRadiusServer;
-use super::{BenchParams, hang_up_all, open_tunnels, start_simulator};
+use super::{BenchParams, hang_up_all, open_tunnels, start_node, start_simulator};
 use crate::restart::Error;
 
 /// Timeout for all sessions to come up.
@@ -78,8 +78,7 @@ pub fn setup(setting: &BenchParams, with_radius: bool) -> Result<SessionSetupRes
         sections: radius.as_ref().map(MockRadiusServer::section).unwrap_or_default(),
         ..Settings::default()
     };
-    let mut node = NodeUnderTest::with(&setting.program, &settings)?;
-    node.daemon.start()?;
+    let node = start_node(&setting.program, &settings)?;
     measure_on_node(setting, &node)
 }
 

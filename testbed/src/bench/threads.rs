@@ -4,12 +4,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-use holdfast_lab::node_config::{NodeUnderTest, Settings};
+use holdfast_lab::node_config::Settings;
 use serde::Serialize;
 
 use super::forwarding::cpu;
 use super::results::MinMedianMax;
-use super::{BenchParams, open_tunnels, start_simulator};
+use super::{BenchParams, open_tunnels, start_node, start_simulator};
 use crate::restart::Error;
 
 const THREADS: [usize; 3] = [1, 2, 64];
@@ -74,8 +74,7 @@ pub(super) fn run(
 
 /// Returns the figures of a [`ThreadCost`], in the order of its fields.
 fn measure(setting: &BenchParams, program: &Path, shards: usize) -> Result<[f64; 4], Error> {
-    let mut node = NodeUnderTest::with(program, &Settings { shards, ..Settings::default() })?;
-    node.daemon.start()?;
+    let node = start_node(program, &Settings { shards, ..Settings::default() })?;
     let pid = node.daemon.pid().unwrap_or_default();
     let cpu_s = || cpu::process_cpu_time(pid).map(|time| time.as_secs_f64()).map_err(io::Error::other);
     let kib = || node.daemon.memory().map(|memory| memory.pss as f64 / 1024.0);

@@ -18,7 +18,7 @@ use socket2::SockRef;
 
 use super::anchored::BenchSessionKind;
 use super::anchored::lac::{self, Lac};
-use super::anchored::topology::{CORE, ClusterTopology, LNS};
+use super::anchored::topology::{CORE, ClusterOptions, ClusterTopology, LNS};
 use super::{cores, packet};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -77,7 +77,8 @@ struct TrafficGenerator {
 /// Runs all phases once.
 pub(crate) fn aggregate(program: &Path) -> Result<AggregateRateLimitResult> {
     let cores = cores::CpuCoreAssignment::divide(&cores::allowed()?, 1);
-    let mut bed = ClusterTopology::with_members(3, program, &cores, configuration())?;
+    let options = ClusterOptions { has_fast_path: true, ..ClusterOptions::default() };
+    let mut bed = ClusterTopology::build(3, program, &cores, configuration(), options)?;
     let mut lac = Lac::dial(&bed, BenchSessionKind::Plain)?;
     let traffic = TrafficGenerator::new(&bed, &mut lac)?;
     cores::pin(&cores.others)?;
@@ -125,19 +126,14 @@ fn phases(bed: &mut ClusterTopology, traffic: &TrafficGenerator) -> Result<Vec<P
     *traffic.counts.lock().expect("nothing panics with the counts locked") = Default::default();
     phase("reload to half the rate", RATE / 2, &mut || Ok(()))?;
     traffic.route(bed, &[3, 1, 2])?;
-    let partition = |bed: &ClusterTopology, verb| {
-        ["1", "2"].into_iter().try_for_each(|id| {
-            bed.members[2].namespace.ip(&format!("route {verb} blackhole 10.72.{id}.1")).map(drop)
-        })
-    };
     phase("a node is partitioned", RATE / 2, &mut || {
-        partition(bed, "add")?;
+        bed.partition_third("add")?;
         // The partitioned node withdraws its routes once it detects the partition.
         thread::sleep(Duration::from_millis(300) + REROUTING);
         traffic.route(bed, &[1, 2])
     })?;
     phase("it returns", RATE / 2, &mut || {
-        partition(bed, "del")?;
+        bed.partition_third("del")?;
         thread::sleep(PHASE / 2);
         traffic.route(bed, &[3, 1, 2])
     })?;

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use self::lac::Lac;
-use self::topology::{CORE, ClusterTopology, LNS};
+use self::topology::{CORE, ClusterOptions, ClusterTopology, LNS};
 use super::load::{Message, SocketWithMessages, UdpLoad};
 use super::results::MinMedianMax;
 use super::table::format_si;
@@ -88,7 +88,7 @@ pub(crate) struct SequencedAndMppeResult {
 /// Measures every case `rounds` times, alternately.
 pub(crate) fn anchored(program: &Path, rounds: usize) -> Result<SequencedAndMppeResult> {
     let cores = cores::CpuCoreAssignment::divide(&cores::allowed()?, 1);
-    let bed = ClusterTopology::build(program, &cores)?;
+    let bed = ClusterTopology::build(2, program, &cores, lac::users(), ClusterOptions::default())?;
     let lacs = [BenchSessionKind::Plain, BenchSessionKind::Sequenced, BenchSessionKind::Mppe]
         .map(|kind| Lac::dial(&bed, kind));
     let mut lacs = lacs.into_iter().collect::<Result<Vec<_>>>()?;

@@ -118,7 +118,7 @@ fn start_cluster(program: &Path, has_fast_path: bool) -> Result<ClusterTopology>
     }
     let options = ClusterOptions { has_fast_path, ..ClusterOptions::default() };
     let cores = cores::CpuCoreAssignment::divide(&cores::allowed()?, 1);
-    ClusterTopology::with_options(3, program, &cores, sections, options)
+    ClusterTopology::build(3, program, &cores, sections, options)
 }
 
 fn measure(customer: &Customer<'_>, case: &Case) -> Result<BondingResult> {

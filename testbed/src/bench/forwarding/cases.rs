@@ -204,25 +204,24 @@ impl CaseGroup {
     }
 }
 
+const DEFAULT_GROUP: CaseGroup = CaseGroup {
+    name: "",
+    cores: 1,
+    sessions: 1000,
+    tunnels: 100,
+    rate: None,
+    forwards: false,
+    fast: &[],
+    cells: Vec::new(),
+};
+
 const BOTH_DIRECTIONS: [Direction; 2] = [Direction::Up, Direction::Down];
 
 /// Returns the eight cases of `--quick`.
 pub(crate) fn quick(sending: SendMode) -> Vec<CaseGroup> {
-    let mut cells = Vec::new();
-    for size in [64, 1400] {
-        cells.extend(udp(sending, PacketSize::Octets(size), 1));
-    }
+    let mut cells = udp_cases(&[sending], &[64, 1400], &[1]);
     cells.extend(tcp(1));
-    let plain = CaseGroup {
-        name: "",
-        cores: 1,
-        sessions: 1,
-        tunnels: 1,
-        rate: None,
-        forwards: false,
-        fast: &[],
-        cells,
-    };
+    let plain = CaseGroup { sessions: 1, tunnels: 1, cells, ..DEFAULT_GROUP };
     let fast = CaseGroup {
         name: "fast",
         sessions: 100,
@@ -271,61 +270,32 @@ const MANY_SESSIONS: u32 = 100_000;
 pub(crate) const L2TPNS_MAX_SESSIONS: u32 = 60_000 - 1;
 
 fn one_core() -> CaseGroup {
-    let mut cells = Vec::new();
-    for sending in [SendMode::Plain, SendMode::Gso] {
-        for size in [64, 100, 512, 1400] {
-            for sessions in [1, 100, 1000] {
-                cells.extend(udp(sending, PacketSize::Octets(size), sessions));
-            }
-        }
-    }
+    let mut cells = udp_cases(&[SendMode::Plain, SendMode::Gso], &[64, 100, 512, 1400], &[1, 100, 1000]);
     cells.extend(udp(SendMode::Plain, PacketSize::Mix, 1000));
     cells.extend(tcp(1));
     cells.extend(tcp(8));
     for background in [BackgroundLoad::Nothing, BackgroundLoad::HalfPeak] {
         cells.extend(BOTH_DIRECTIONS.map(|direction| BenchCase::Latency { direction, background }));
     }
-    CaseGroup {
-        name: "",
-        cores: 1,
-        sessions: 1000,
-        tunnels: 100,
-        rate: None,
-        forwards: false,
-        fast: &[],
-        cells,
-    }
+    CaseGroup { cells, ..DEFAULT_GROUP }
 }
 
 fn several_cores(name: &'static str, cores: usize) -> CaseGroup {
-    let mut cells = Vec::new();
-    for sending in [SendMode::Plain, SendMode::Gso] {
-        for size in [64, 1400] {
-            for sessions in [1, 1000] {
-                cells.extend(udp(sending, PacketSize::Octets(size), sessions));
-            }
-        }
-    }
+    let mut cells = udp_cases(&[SendMode::Plain, SendMode::Gso], &[64, 1400], &[1, 1000]);
     cells.extend(tcp(1));
     cells.extend(tcp(8));
-    CaseGroup { name, cores, sessions: 1000, tunnels: 100, rate: None, forwards: false, fast: &[], cells }
+    CaseGroup { name, cores, cells, ..DEFAULT_GROUP }
 }
 
 /// Cases with 1,000 active sessions among 100,000.
 fn many_sessions() -> CaseGroup {
-    let mut cells = Vec::new();
-    for size in [64, 1400] {
-        cells.extend(udp(SendMode::Plain, PacketSize::Octets(size), 1000));
-    }
+    let cells = udp_cases(&[SendMode::Plain], &[64, 1400], &[1000]);
     CaseGroup {
         name: "crowd",
-        cores: 1,
         sessions: MANY_SESSIONS,
         tunnels: 200,
-        rate: None,
-        forwards: false,
-        fast: &[],
         cells: [vec![BenchCase::Memory], cells].concat(),
+        ..DEFAULT_GROUP
     }
 }
 
@@ -338,34 +308,18 @@ pub(crate) const RATE_PACKET_BYTES: u16 = 1400;
 fn at_rate(name: &'static str, rate: u32, sessions: u32) -> CaseGroup {
     CaseGroup {
         name,
-        cores: 1,
         sessions,
         tunnels: sessions.div_ceil(10),
         rate: Some(rate),
-        forwards: false,
-        fast: &[],
         cells: BOTH_DIRECTIONS.map(|direction| BenchCase::Rate { direction }).to_vec(),
+        ..DEFAULT_GROUP
     }
 }
 
 /// Cases for the overhead of rate limiting: single-core UDP with and without a limit.
 fn shaped() -> CaseGroup {
-    let mut cells = Vec::new();
-    for sending in [SendMode::Plain, SendMode::Gso] {
-        for size in [64, 1400] {
-            cells.extend(udp(sending, PacketSize::Octets(size), 1000));
-        }
-    }
-    CaseGroup {
-        name: "shaped",
-        cores: 1,
-        sessions: 1000,
-        tunnels: 100,
-        rate: Some(UNREACHABLE_RATE),
-        forwards: false,
-        fast: &[],
-        cells,
-    }
+    let cells = udp_cases(&[SendMode::Plain, SendMode::Gso], &[64, 1400], &[1000]);
+    CaseGroup { name: "shaped", rate: Some(UNREACHABLE_RATE), cells, ..DEFAULT_GROUP }
 }
 
 /// Cases for tunnel switching, towards the next LNS only. The return direction takes the same code path.
@@ -373,12 +327,7 @@ fn tunnel_switching() -> CaseGroup {
     let sizes = [(SendMode::Plain, 64), (SendMode::Plain, 1400), (SendMode::Gso, 1400)];
     CaseGroup {
         name: "forwarded",
-        cores: 1,
-        sessions: 1000,
-        tunnels: 100,
-        rate: None,
         forwards: true,
-        fast: &[],
         cells: sizes
             .map(|(sending, octets)| BenchCase::Udp {
                 direction: Direction::Up,
@@ -387,6 +336,7 @@ fn tunnel_switching() -> CaseGroup {
                 sessions: 1000,
             })
             .to_vec(),
+        ..DEFAULT_GROUP
     }
 }
 
@@ -394,11 +344,6 @@ fn tunnel_switching() -> CaseGroup {
 fn fast() -> CaseGroup {
     CaseGroup {
         name: "fast",
-        cores: 1,
-        sessions: 1000,
-        tunnels: 100,
-        rate: None,
-        forwards: false,
         fast: &[
             ServerKind::Holdfast,
             ServerKind::Fast,
@@ -407,6 +352,7 @@ fn fast() -> CaseGroup {
             ServerKind::Kernel,
         ],
         cells: [false, true].map(|ipv6| loop_cases(&[64, 1400], 1000, ipv6)).concat(),
+        ..DEFAULT_GROUP
     }
 }
 
@@ -424,13 +370,11 @@ fn version_3() -> CaseGroup {
 fn fast_many_sessions() -> CaseGroup {
     CaseGroup {
         name: "fast-crowd",
-        cores: 1,
         sessions: MANY_SESSIONS,
         tunnels: 200,
-        rate: None,
-        forwards: false,
         fast: &[ServerKind::Holdfast, ServerKind::Fast, ServerKind::L2tpns, ServerKind::Kernel],
         cells: loop_cases(&[64, 1400], 4000, false),
+        ..DEFAULT_GROUP
     }
 }
 
@@ -438,13 +382,11 @@ fn fast_latency() -> CaseGroup {
     let background = BackgroundLoad::Nothing;
     CaseGroup {
         name: "fast",
-        cores: 1,
         sessions: 1,
         tunnels: 1,
-        rate: None,
-        forwards: false,
         fast: &[ServerKind::Holdfast, ServerKind::Fast],
         cells: BOTH_DIRECTIONS.map(|direction| BenchCase::Latency { direction, background }).to_vec(),
+        ..DEFAULT_GROUP
     }
 }
 
@@ -458,17 +400,24 @@ fn loop_cases(sizes: &[u16], sessions: usize, ipv6: bool) -> Vec<BenchCase> {
 
 fn setup_rates() -> CaseGroup {
     CaseGroup {
-        name: "",
-        cores: 1,
         sessions: 0,
         tunnels: 0,
-        rate: None,
-        forwards: false,
-        fast: &[],
         cells: [(1, false), (100, false), (1, true), (100, true)]
             .map(|(tunnels, radius)| BenchCase::Setup { tunnels, radius })
             .to_vec(),
+        ..DEFAULT_GROUP
     }
+}
+
+/// Every combination, in both directions.
+fn udp_cases(modes: &[SendMode], sizes: &[u16], sessions: &[usize]) -> Vec<BenchCase> {
+    let mut cells = Vec::new();
+    for &mode in modes {
+        for &size in sizes {
+            cells.extend(sessions.iter().flat_map(|&count| udp(mode, PacketSize::Octets(size), count)));
+        }
+    }
+    cells
 }
 
 fn udp(sending: SendMode, size: PacketSize, sessions: usize) -> [BenchCase; 2] {

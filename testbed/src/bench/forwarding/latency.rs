@@ -176,17 +176,7 @@ mod tests {
 
     #[test]
     fn probe_ends_with_its_sequence_number() {
-        let subscriber = Subscriber {
-            ids: holdfast_lab::load_generator::CallIds {
-                is_v3: false,
-                lac: 0,
-                tunnel: 1,
-                session: 1,
-                peer_tunnel: 1,
-                peer_session: 1,
-            },
-            address: [100, 64, 0, 2].into(),
-        };
+        let subscriber = Subscriber { ids: super::super::packet::ANY_CALL, address: [100, 64, 0, 2].into() };
         let message = upstream_probe(&subscriber, 0x0102);
         assert_eq!(message.len(), 10 + PROBE_BYTES);
         assert!(message.ends_with(&[0, 0, 0, 0, 0, 0, 1, 2]));

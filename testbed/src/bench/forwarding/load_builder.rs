@@ -10,12 +10,11 @@ use std::net::{SocketAddr, SocketAddrV4, UdpSocket};
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::load_generator::CallIds;
 use holdfast_lab::namespace::Namespace;
 
 use super::cases::{Direction, PacketSize, SendMode};
 use super::load::{Message, SocketWithMessages, UdpLoad};
-use super::packet::{ENCAPSULATION, HEADERS, data_message, udp};
+use super::packet::{ANY_CALL, ENCAPSULATION, HEADERS, data_message, udp};
 use super::sessions::{EstablishedSessions, Subscriber};
 use super::steering::LacSockets;
 use super::topology::{BenchTopology, SERVER, SINK};
@@ -105,8 +104,7 @@ pub(crate) fn through_kernel<'a>(
 ) -> Result<LoadWithRxCounter<'a>> {
     // The datagrams must be L2TP data messages, or the LAC's steering program would not classify them as
     // load.
-    let ids = CallIds { is_v3: false, lac: 0, tunnel: 1, session: 1, peer_tunnel: 1, peer_session: 1 };
-    let datagram = data_message(&ids, &udp(SINK, SINK, 0, shape.size.sequence()[0], &[]));
+    let datagram = data_message(&ANY_CALL, &udp(SINK, SINK, 0, shape.size.sequence()[0], &[]));
     let octets = datagram.len();
     let (namespace, to, arrivals) = match shape.direction {
         Direction::Up => (&bed.lac, SINK, &bed.at_core),
@@ -222,11 +220,13 @@ fn sender(namespace: &Namespace, port: Option<u16>) -> Result<UdpSocket> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_lab::load_generator::CallIds;
+
     use super::*;
 
     fn subscriber(lac: u16, session: u16) -> Subscriber {
         Subscriber {
-            ids: CallIds { is_v3: false, lac, tunnel: 1, session, peer_tunnel: 2, peer_session: session },
+            ids: CallIds { lac, session, peer_tunnel: 2, peer_session: session, ..ANY_CALL },
             address: [100, 64, 0, session as u8].into(),
         }
     }

@@ -26,10 +26,7 @@ pub(super) fn start(bed: &BenchTopology, program: &Path) -> Result<NodeUnderTest
         tun_lines: "fast_path = []\n".to_owned(),
         ..next_lns::settings(&bed.core, ADDRESS, CORE)
     };
-    let mut node =
-        NodeUnderTest::with(program, &settings).map_err(|source| Error::io("configuration", source))?;
-    node.daemon.start().map_err(Error::unmet)?;
-    Ok(node)
+    NodeUnderTest::start(program, &settings)
 }
 
 /// Keeps the next LNS stopped with SIGSTOP until dropped. Its interface still counts packets, and its full

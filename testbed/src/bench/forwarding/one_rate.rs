@@ -65,8 +65,7 @@ pub(crate) fn one_rate(
     let run = move |case, policy, aggregate: Option<&str>| {
         let options = ClusterOptions { has_ipv6: true, has_fast_path: case != SLOW_PATH };
         let cores = cores::CpuCoreAssignment { server: cores::allowed()?, others: Vec::new() };
-        let bed =
-            ClusterTopology::with_options(3, program, &cores, configuration(policy, aggregate), options)?;
+        let bed = ClusterTopology::build(3, program, &cores, configuration(policy, aggregate), options)?;
         let mut run = Run { subscribers: Subscribers::connect(&bed)?, bed, rows: Vec::new() };
         let _neighbour = run.subscribers.download(&run.bed, aggregate.map(|_| NEIGHBOUR).as_slice())?;
         run.healthy(options.has_fast_path).and_then(|()| run.failures())?;
@@ -122,24 +121,17 @@ impl Run {
         let nine = self.subscribers.download(&self.bed, &HOSTS.repeat(3))?;
         thread::sleep(PAUSE);
         let start = Instant::now();
-        self.partition("add")?;
+        self.bed.partition_third("add")?;
         self.measure("3 is cut off: 1 and 2", &[1, 2], start, SETTLED, AT_RATE);
         self.measure("3 is cut off: 3", &[3], start, 0..SETTLED.end, UP_TO_RATE);
         drop(nine);
-        self.partition("del")?;
+        self.bed.partition_third("del")?;
         thread::sleep(PAUSE);
         let _nine = self.subscribers.download(&self.bed, &HOSTS.repeat(3))?;
         self.measure("3 is back", &HOSTS, Instant::now(), SETTLED, AT_RATE);
         let start = Instant::now();
         self.bed.members[2].node.daemon.kill()?;
         self.measure("3 is killed: 1 and 2", &[1, 2], start, SETTLED, AT_RATE);
-        Ok(())
-    }
-
-    fn partition(&self, verb: &str) -> Result<()> {
-        for id in [1, 2] {
-            self.bed.members[2].namespace.ip(&format!("route {verb} blackhole 10.72.{id}.1"))?;
-        }
         Ok(())
     }
 

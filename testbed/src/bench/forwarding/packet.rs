@@ -23,6 +23,10 @@ pub(crate) const PPP_IPV6: [u8; 2] = [0x00, 0x57];
 /// without a cookie.
 pub(crate) const ENCAPSULATION: usize = 10;
 
+/// The IDs in data messages that no LNS reads.
+pub(crate) const ANY_CALL: CallIds =
+    CallIds { is_v3: false, lac: 0, tunnel: 1, session: 1, peer_tunnel: 1, peer_session: 1 };
+
 /// Builds an IPv4 UDP packet of `length` bytes with valid checksums.
 pub(crate) fn udp(
     source: SocketAddrV4,

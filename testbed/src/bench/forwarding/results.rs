@@ -49,7 +49,7 @@ pub(crate) struct MeasuredValue {
 
 /// Minimum, median and maximum of some values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct MinMedianMax {
+pub struct MinMedianMax {
     pub minimum: f64,
     pub median: f64,
     pub maximum: f64,
@@ -115,18 +115,14 @@ impl Results {
                 metric => format!("{cell} {metric}"),
             };
             let row = self.row(name, reading.metric);
-            let position = row.servers.iter().position(|values| values.server == server);
-            let values = match position {
+            let values = match row.servers.iter().position(|values| values.server == server) {
                 Some(position) => &mut row.servers[position],
-                None => {
-                    row.servers.push(ServerMeasurements {
-                        server,
-                        values: Vec::new(),
-                        range: MinMedianMax::default(),
-                        notes: Vec::new(),
-                    });
-                    row.servers.last_mut().expect("just pushed")
-                }
+                None => row.servers.push_mut(ServerMeasurements {
+                    server,
+                    values: Vec::new(),
+                    range: MinMedianMax::default(),
+                    notes: Vec::new(),
+                }),
             };
             values.values.push(Some(reading.value).filter(|value| !value.is_nan()));
             let samples: Vec<f64> = values.values.iter().copied().flatten().collect();
@@ -141,18 +137,16 @@ impl Results {
     }
 
     fn row(&mut self, cell: String, metric: Metric) -> &mut ResultRow {
-        let position = self.rows.iter().position(|row| row.cell == cell);
-        let position = position.unwrap_or_else(|| {
-            self.rows.push(ResultRow {
+        match self.rows.iter().position(|row| row.cell == cell) {
+            Some(position) => &mut self.rows[position],
+            None => self.rows.push_mut(ResultRow {
                 cell,
                 unit: metric.unit.to_owned(),
                 better: metric.better,
                 servers: Vec::new(),
                 ratio: None,
-            });
-            self.rows.len() - 1
-        });
-        &mut self.rows[position]
+            }),
+        }
     }
 }
 

@@ -108,26 +108,27 @@ impl Server {
         program: &Path,
     ) -> Result<Self> {
         let list = cores.server_list();
-        match kind {
+        let tun_lines = match kind {
+            ServerKind::L2tpns => return L2tpns::start(bed, &list).map(Self::L2tpns),
+            ServerKind::Bare | ServerKind::Kernel => {
+                return Err(Error::unmet("a bare forwarder takes no calls"));
+            }
+            ServerKind::Fast | ServerKind::Ruled | ServerKind::FastV3 => FAST_PATH,
             ServerKind::Holdfast
             | ServerKind::Baseline
             | ServerKind::Rated
             | ServerKind::Forwarding
-            | ServerKind::Fast
-            | ServerKind::Ruled
-            | ServerKind::V3
-            | ServerKind::FastV3 => {
-                let tun_lines = if matches!(kind, ServerKind::Fast | ServerKind::Ruled | ServerKind::FastV3) {
-                    FAST_PATH
-                } else {
-                    SLOW_PATH
-                };
-                let settings = Settings { tun_lines: tun_lines.to_owned(), ..settings };
-                holdfast(bed, &list, settings, program).map(Self::Holdfast)
-            }
-            ServerKind::L2tpns => L2tpns::start(bed, &list).map(Self::L2tpns),
-            ServerKind::Bare | ServerKind::Kernel => Err(Error::unmet("a bare forwarder takes no calls")),
-        }
+            | ServerKind::V3 => SLOW_PATH,
+        };
+        let settings = Settings {
+            tun: "always",
+            tun_lines: tun_lines.to_owned(),
+            listen: Some(SocketAddr::from(SERVER)),
+            pool: POOL,
+            launcher: bed.server.pinned_launcher(&list),
+            ..settings
+        };
+        NodeUnderTest::start(program, &settings).map(Self::Holdfast)
     }
 
     pub(super) fn pid(&self) -> u32 {
@@ -144,15 +145,4 @@ impl Server {
             Self::L2tpns(_) => String::new(),
         }
     }
-}
-
-fn holdfast(bed: &BenchTopology, cores: &str, settings: Settings, program: &Path) -> Result<NodeUnderTest> {
-    let settings = Settings {
-        tun: "always",
-        listen: Some(SocketAddr::from(SERVER)),
-        pool: POOL,
-        launcher: bed.server.pinned_launcher(cores),
-        ..settings
-    };
-    NodeUnderTest::start(program, &settings)
 }

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::load_generator::{CallIds, Command, LoadGeneratorConfig, Simulator};
+use holdfast_lab::load_generator::{CallIds, LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_config::USER;
 
 use super::steering::LacSockets;
 use super::topology::{BenchTopology, CORE, SERVER, lac_address};
+use crate::bench::ping_every;
 
 /// How long the sessions may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -143,12 +144,7 @@ impl EstablishedSessions {
 
     /// Checks that the server forwards in both directions, by pinging the core host from the sessions.
     pub(crate) fn expect_forwarding(&mut self) -> Result<()> {
-        let ping = |interval_ms| Command::Ping {
-            interval_ms,
-            host: Some(CORE),
-            fast_sessions: 0,
-            fast_interval_us: 0,
-        };
+        let ping = |interval_ms| ping_every(interval_ms, Some(CORE));
         let before = self.simulator.report().map_err(Error::unmet)?.pings_answered;
         self.simulator.request(&ping(1000)).map_err(Error::unmet)?;
         // Some pings are lost when very many sessions ping at once.

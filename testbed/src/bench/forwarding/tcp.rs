@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
-use holdfast_lab::load_generator::CallIds;
 use holdfast_lab::process::ProcessGroup;
 use serde::Deserialize;
 
 use super::cases::Direction;
 use super::cores::CpuCoreAssignment;
 use super::cpu;
-use super::packet::data_header;
+use super::packet::{ANY_CALL, data_header};
 use super::sessions::{EstablishedSessions, Subscriber};
 use super::steering::LacSockets;
 use super::topology::{BenchTopology, CORE, FIRST_SUBSCRIBER, POOL, SERVER, lac_address};
@@ -167,15 +166,14 @@ pub(crate) fn through_bare_forwarder(
     seconds: u64,
 ) -> Result<TransferResult> {
     let io = |source| Error::io("the bare forwarder", source);
-    let ids = CallIds { is_v3: false, lac: 0, tunnel: 1, session: 1, peer_tunnel: 1, peer_session: 1 };
-    let subscriber = Subscriber { ids, address: FIRST_SUBSCRIBER };
+    let subscriber = Subscriber { ids: ANY_CALL, address: FIRST_SUBSCRIBER };
     let lac = bed.lac.enter(|| LacSockets::bind(lac_address(0).into()))?.map_err(io)?;
     let server = bed.server.enter(|| LacSockets::bind(SERVER.into()))?.map_err(io)?;
     server.receive_load().map_err(io)?;
     let ends = TunnelEndpoint {
         socket: server.load.try_clone().map_err(io)?,
         peer: lac_address(0),
-        header: data_header(&ids),
+        header: data_header(&ANY_CALL),
     };
     let _forwarder = TunForwarder::start(&bed.server, BARE_DEVICE, ends, [cores.server[0]; 2])?;
     bed.server.ip(&format!("link set {BARE_DEVICE} up"))?;

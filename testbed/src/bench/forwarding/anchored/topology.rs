@@ -61,24 +61,9 @@ pub(crate) struct ClusterOptions {
 }
 
 impl ClusterTopology {
-    /// Starts two members without the fast path.
-    pub(crate) fn build(program: &Path, cores: &CpuCoreAssignment) -> Result<Self> {
-        Self::with_members(2, program, cores, lac::users())
-    }
-
-    /// Starts `count` members. `users` contains the `[[user]]` sections and any further configuration.
-    pub(crate) fn with_members(
-        count: u8,
-        program: &Path,
-        cores: &CpuCoreAssignment,
-        users: String,
-    ) -> Result<Self> {
-        let options = ClusterOptions { has_fast_path: count > 2, ..ClusterOptions::default() };
-        Self::with_options(count, program, cores, users, options)
-    }
-
-    /// Like [`Self::with_members`]. The function is long because each step needs the results of the earlier ones.
-    pub(crate) fn with_options(
+    /// Starts `count` members. `users` contains the `[[user]]` sections and any further configuration. The
+    /// function is long because each step needs the results of the earlier ones.
+    pub(crate) fn build(
         count: u8,
         program: &Path,
         cores: &CpuCoreAssignment,
@@ -163,6 +148,14 @@ impl ClusterTopology {
     pub(crate) fn route_to(&self, member: &Member) -> Result<()> {
         for prefix in [&LNS.ip().to_string(), POOL] {
             self.outside.ip(&format!("route replace {prefix} via 10.72.{}.1", member.id))?;
+        }
+        Ok(())
+    }
+
+    /// Cuts member 3 off from the others with "add", and reconnects it with "del".
+    pub(crate) fn partition_third(&self, verb: &str) -> Result<()> {
+        for id in [1, 2] {
+            self.members[2].namespace.ip(&format!("route {verb} blackhole 10.72.{id}.1"))?;
         }
         Ok(())
     }
