@@ -23,6 +23,7 @@ mod rollback;
 pub(crate) mod routed_subscriber;
 mod sick;
 pub(crate) mod soak;
+mod steps;
 mod table_failure;
 mod timed_kills;
 mod upgrade;

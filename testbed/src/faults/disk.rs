@@ -12,7 +12,7 @@ use holdfast_lab::node_config::Settings;
 
 use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
-use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
+use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_new_calls, ensure_undisturbed};
 use super::private_mount::{SmallDisk, in_mount_namespace};
 
 const SESSIONS: u32 = 200;
@@ -45,11 +45,7 @@ pub(crate) fn full(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Erro
         ensure_undisturbed(&mut simulator, SESSIONS)?;
         fs::remove_file(&filler)?;
         fixture.wait("calls again after space was freed", |status| !reports_disk_full(status))?;
-        simulator.dial(20, None)?;
-        simulator.wait_until("calls after space was freed", REACTION_TIMEOUT, |report| {
-            report.sessions_open == u64::from(SESSIONS + 20)
-        })?;
-        ensure_undisturbed(&mut simulator, SESSIONS + 20)?;
+        ensure_new_calls(&mut simulator, "calls after space was freed", 20, SESSIONS + 20)?;
         Ok(ScenarioOutcome::Held(format!(
             "{SESSIONS} sessions stayed up, also across a restart; new calls refused by {refusals}, and \
              accepted again after space was freed"

@@ -42,6 +42,18 @@ impl NodeFixture {
         Ok(fixture)
     }
 
+    /// As [`Self::start`], with fault injection enabled.
+    pub(super) fn start_for_injection(
+        setting: &ScenarioRunOptions,
+        settings: &Settings,
+    ) -> Result<Self, Error> {
+        let mut fixture = Self::new(setting, settings)?;
+        fixture.node().daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
+        fixture.node().daemon.start()?;
+        fixture.status()?;
+        Ok(fixture)
+    }
+
     pub(super) fn node(&mut self) -> &mut NodeUnderTest {
         self.node.as_mut().expect("set until the fixture is dropped")
     }
@@ -141,6 +153,18 @@ impl Drop for NodeFixture {
             println!("     data and log are kept in {}", dir.display());
         }
     }
+}
+
+/// Places `calls` new calls. They must come up, so that `open` undisturbed sessions are up in total.
+pub(crate) fn ensure_new_calls(
+    simulator: &mut Simulator,
+    what: &str,
+    calls: u32,
+    open: u32,
+) -> Result<(), Error> {
+    simulator.dial(calls, None)?;
+    simulator.wait_until(what, REACTION_TIMEOUT, |report| report.sessions_open == u64::from(open))?;
+    ensure_undisturbed(simulator, open)
 }
 
 /// Checks that exactly `open` sessions are up and responsive, and that none was lost or renegotiated.

@@ -3,9 +3,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use holdfast_lab::load_generator::LoadGeneratorConfig;
@@ -14,8 +13,9 @@ use holdfast_lab::node_config::Settings;
 use holdfast_protocol::TunnelId;
 
 use super::error::{Error, ScenarioOutcome, ensure};
-use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
+use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_new_calls, ensure_undisturbed};
 use super::{ScenarioRunOptions, datagrams};
+use crate::bench::BackgroundThreads;
 
 const SESSIONS: u32 = 200;
 const TUNNELS: u32 = 10;
@@ -32,19 +32,17 @@ const HALF_OPEN: Duration = Duration::from_secs(14);
 
 /// A thread that sends SCCRQs until this is dropped.
 struct SccrqFlood {
-    stop: Arc<AtomicBool>,
     sent: Arc<AtomicU64>,
-    thread: Option<JoinHandle<()>>,
+    thread: BackgroundThreads,
 }
 
 impl SccrqFlood {
     /// Starts the flood, round-robin from one socket per loopback address in `sources`.
     fn start(target: SocketAddr, sources: impl Iterator<Item = Ipv4Addr>) -> Result<Self, Error> {
         let sockets: Vec<_> = sources.map(|source| UdpSocket::bind((source, 0))).collect::<Result<_, _>>()?;
-        let stop = Arc::new(AtomicBool::new(false));
-        let sent = Arc::new(AtomicU64::new(0));
-        let (stopped, count) = (stop.clone(), sent.clone());
-        let thread = std::thread::spawn(move || {
+        let (sent, mut thread) = (Arc::new(AtomicU64::new(0)), BackgroundThreads::default());
+        let count = sent.clone();
+        thread.spawn(move |stopped| {
             let pairs = (1..=u16::MAX).cycle().zip(sockets.iter().cycle());
             for (number, socket) in pairs {
                 if stopped.load(Relaxed) {
@@ -58,26 +56,13 @@ impl SccrqFlood {
                 }
             }
         });
-        Ok(Self { stop, sent, thread: Some(thread) })
+        Ok(Self { sent, thread })
     }
 
     /// Stops the flood and returns the number of SCCRQs sent.
-    fn stop(mut self) -> u64 {
-        self.end();
+    fn stop(self) -> u64 {
+        drop(self.thread);
         self.sent.load(Relaxed)
-    }
-
-    fn end(&mut self) {
-        self.stop.store(true, Relaxed);
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
-    }
-}
-
-impl Drop for SccrqFlood {
-    fn drop(&mut self) {
-        self.end();
     }
 }
 
@@ -91,11 +76,7 @@ pub(crate) fn one_source(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome
     let new_lac =
         LoadGeneratorConfig { source: Ipv4Addr::new(127, 0, 0, 3).into(), ..fixture.plan(5, CALLS) };
     let mut new_lacs = fixture.dial(&new_lac, CALLS)?;
-    established.dial(CALLS, None)?;
-    established.wait_until("calls in old tunnels", REACTION_TIMEOUT, |report| {
-        report.sessions_open == u64::from(SESSIONS + CALLS)
-    })?;
-    ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
+    ensure_new_calls(&mut established, "calls in old tunnels", CALLS, SESSIONS + CALLS)?;
     let sent = flood.stop();
     ensure_undisturbed(&mut new_lacs, CALLS)?;
     let (p99, dropped) = (new_lacs.report()?.setup_p99_ms, dropped(&fixture)?);
@@ -123,11 +104,7 @@ pub(crate) fn many_sources(setting: &ScenarioRunOptions) -> Result<ScenarioOutco
         LoadGeneratorConfig { source: Ipv4Addr::new(127, 0, 0, 3).into(), ..fixture.plan(1, CALLS) };
     let mut new_lacs = fixture.simulate(&new_lac)?;
     new_lacs.dial(CALLS, None)?;
-    established.dial(CALLS, None)?;
-    established.wait_until("calls in old tunnels", REACTION_TIMEOUT, |report| {
-        report.sessions_open == u64::from(SESSIONS + CALLS)
-    })?;
-    ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
+    ensure_new_calls(&mut established, "calls in old tunnels", CALLS, SESSIONS + CALLS)?;
     let sent = flood.stop();
     new_lacs.wait_until("a new tunnel after the flood", HALF_OPEN + REACTION_TIMEOUT, |report| {
         report.sessions_open == u64::from(CALLS)

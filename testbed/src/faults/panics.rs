@@ -9,7 +9,7 @@ use holdfast_lab::node_config::Settings;
 
 use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
-use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
+use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_new_calls, ensure_undisturbed};
 
 const SESSIONS: u32 = 1000;
 const TUNNELS: u32 = 20;
@@ -18,15 +18,6 @@ const PANICS: u64 = 20;
 const PANIC_LOOP_COUNT: u64 = 40;
 /// The data path does not depend on actors. One ping per session may be lost, and one may be in flight.
 const UNANSWERED_PINGS_MAX: u32 = 2;
-
-fn start(setting: &ScenarioRunOptions) -> Result<NodeFixture, Error> {
-    let mut fixture = NodeFixture::new(setting, &Settings::default())?;
-    let daemon = &mut fixture.node().daemon;
-    daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
-    daemon.start()?;
-    fixture.status()?;
-    Ok(fixture)
-}
 
 /// Injects `count` panics one at a time, waiting for the restart counter `counter` after each.
 fn inject(fixture: &NodeFixture, target: InjectedFault, counter: &str, count: u64) -> Result<(), Error> {
@@ -47,7 +38,7 @@ fn inject(fixture: &NodeFixture, target: InjectedFault, counter: &str, count: u6
 
 /// 20 panics each in one session, one tunnel and one shard of a node with 1,000 sessions.
 pub(crate) fn twenty_each(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
-    let mut fixture = start(setting)?;
+    let mut fixture = NodeFixture::start_for_injection(setting, &Settings::default())?;
     let plan = fixture.plan(TUNNELS, SESSIONS + 20);
     let mut simulator = fixture.dial(&plan, SESSIONS)?;
     let victim = node_api::sessions(&fixture.socket())?.swap_remove(SESSIONS as usize / 2);
@@ -60,11 +51,7 @@ pub(crate) fn twenty_each(setting: &ScenarioRunOptions) -> Result<ScenarioOutcom
     inject(&fixture, InjectedFault::ShardPanic(0), "arbiter_restarts_total", PANICS)?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
 
-    simulator.dial(20, None)?;
-    simulator.wait_until("new calls after the panics", REACTION_TIMEOUT, |report| {
-        report.sessions_open == u64::from(SESSIONS + 20)
-    })?;
-    ensure_undisturbed(&mut simulator, SESSIONS + 20)?;
+    ensure_new_calls(&mut simulator, "new calls after the panics", 20, SESSIONS + 20)?;
     let status = fixture.status()?;
     let loops = node_api::counter(&status, "panic_loops_total");
     ensure(loops == 0, || format!("{loops} actors were given up"))?;
@@ -87,7 +74,7 @@ pub(crate) fn twenty_each(setting: &ScenarioRunOptions) -> Result<ScenarioOutcom
 
 /// Makes a session and a tunnel panic repeatedly. The node must close only those.
 pub(crate) fn panic_loop(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
-    let mut fixture = start(setting)?;
+    let mut fixture = NodeFixture::start_for_injection(setting, &Settings::default())?;
     let plan = fixture.plan(10, 100);
     let mut simulator = fixture.dial(&plan, 100)?;
     let victim = node_api::sessions(&fixture.socket())?.swap_remove(0);

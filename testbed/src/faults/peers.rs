@@ -7,7 +7,7 @@ use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
 
 use super::error::{Error, ScenarioOutcome, ensure, ensure_contains};
-use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
+use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_new_calls, ensure_undisturbed};
 use super::{ScenarioRunOptions, datagrams};
 
 const SESSIONS: u32 = 200;
@@ -75,11 +75,7 @@ pub(crate) fn garbage(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, E
     }
     simulator.request(&Command::InjectGarbage { count: GARBAGE, seed: setting.seed })?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
-    simulator.dial(20, None)?;
-    simulator.wait_until("new calls", REACTION_TIMEOUT, |report| {
-        report.sessions_open == u64::from(SESSIONS + 20)
-    })?;
-    ensure_undisturbed(&mut simulator, SESSIONS + 20)?;
+    ensure_new_calls(&mut simulator, "new calls", 20, SESSIONS + 20)?;
     let status = fixture.status()?;
     let counted = ["control_malformed_total", "control_dropped_total", "shard_drops_total"]
         .map(|name| node_api::counter(&status, name));
@@ -125,9 +121,7 @@ pub(crate) fn address_in_use(setting: &ScenarioRunOptions) -> Result<ScenarioOut
     const BEFORE: u32 = 8;
     const FORGOTTEN: usize = 3;
     let settings = Settings { pool: "100.64.0.0/28", ..Settings::default() };
-    let mut fixture = NodeFixture::new(setting, &settings)?;
-    fixture.node().daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
-    fixture.node().daemon.start()?;
+    let mut fixture = NodeFixture::start_for_injection(setting, &settings)?;
     let size = fixture.status()?.pools.first().map_or(0, |pool| pool.size);
     let size = u32::try_from(size).unwrap_or(0);
     let plan = fixture.plan(2, size + 1);

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use holdfast_lab::load_generator::Command;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::Settings;
 
 use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure};
 use super::fixture::{NodeFixture, ensure_undisturbed};
+use crate::bench::ping_every;
 
 const SHARDS: usize = 4;
 const TUNNELS: u32 = 100;
@@ -24,12 +24,7 @@ pub(crate) fn spread(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Er
         holdfast_lab::load_generator::LoadGeneratorConfig { lacs: 10, ..fixture.plan(TUNNELS, SESSIONS) };
     let mut simulator = fixture.dial(&plan, SESSIONS)?;
     let before = fixture.status()?;
-    simulator.request(&Command::Ping {
-        interval_ms: 50,
-        host: None,
-        fast_sessions: 0,
-        fast_interval_us: 0,
-    })?;
+    simulator.request(&ping_every(50, None))?;
     std::thread::sleep(TRAFFIC_DURATION);
     let after = fixture.status()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;

@@ -50,11 +50,13 @@ pub(crate) fn run_timed_kills(moment: KillPoint, setting: &RestartParams) -> Res
     let mut fixture = RestartFixture::open(setting, EXTRA_SUBSCRIBERS)?;
     for round in 0..setting.rounds {
         match moment {
-            KillPoint::Unacknowledged => kill_unacknowledged(&mut fixture)?,
+            KillPoint::Unacknowledged => {
+                kill_during_calls(&mut fixture, ProtocolMilestone::ControlSent, 1500)?
+            }
             KillPoint::Hello => kill_after_hello(&mut fixture, setting.tunnels)?,
             KillPoint::Burst => kill_in_burst(&mut fixture)?,
             KillPoint::Held if round % 2 == 0 => kill_while_client_holds(&mut fixture)?,
-            KillPoint::Held => kill_while_node_holds(&mut fixture)?,
+            KillPoint::Held => kill_during_calls(&mut fixture, ProtocolMilestone::AddressAcknowledged, 1000)?,
             KillPoint::Opened => kill_after_opening(&mut fixture)?,
         }
         fixture.sleep(LONGEST_DOWN);
@@ -71,9 +73,14 @@ pub(crate) fn run_timed_kills(moment: KillPoint, setting: &RestartParams) -> Res
     fixture.finish(moment.name(), setting)
 }
 
-fn kill_unacknowledged(fixture: &mut RestartFixture) -> Result<(), Error> {
-    let (count, delay) = (fixture.rng.random_range(1..=u64::from(FEW_CALLS)), random_micros(fixture, 1500));
-    arm(fixture, ProtocolMilestone::ControlSent, count, delay)?;
+fn kill_during_calls(
+    fixture: &mut RestartFixture,
+    moment: ProtocolMilestone,
+    longest_delay_us: u64,
+) -> Result<(), Error> {
+    let count = fixture.rng.random_range(1..=u64::from(FEW_CALLS));
+    let delay = random_micros(fixture, longest_delay_us);
+    arm(fixture, moment, count, delay)?;
     fixture.simulator.dial(FEW_CALLS, None)?;
     fixture.await_kill(TRIGGER_TIMEOUT)
 }
@@ -96,13 +103,6 @@ fn kill_in_burst(fixture: &mut RestartFixture) -> Result<(), Error> {
 fn kill_while_client_holds(fixture: &mut RestartFixture) -> Result<(), Error> {
     fixture.simulator.request(&Command::Hold { on: true })?;
     arm(fixture, ProtocolMilestone::Held, u64::from(FEW_CALLS), Duration::ZERO)?;
-    fixture.simulator.dial(FEW_CALLS, None)?;
-    fixture.await_kill(TRIGGER_TIMEOUT)
-}
-
-fn kill_while_node_holds(fixture: &mut RestartFixture) -> Result<(), Error> {
-    let (count, delay) = (fixture.rng.random_range(1..=u64::from(FEW_CALLS)), random_micros(fixture, 1000));
-    arm(fixture, ProtocolMilestone::AddressAcknowledged, count, delay)?;
     fixture.simulator.dial(FEW_CALLS, None)?;
     fixture.await_kill(TRIGGER_TIMEOUT)
 }

@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 
 use holdfast_api::{LineRole, SessionInfo};
 use holdfast_host::apt::install_missing;
-use holdfast_host::command::{current_executable, run};
+use holdfast_host::command::run;
 use holdfast_host::wait;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::{ANYCAST, CORE};
 use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 
+use super::steps::{reconfigure_all, spawn_lacs};
 use super::{kill, network};
 
 /// The CPE runs with the options from this page.
@@ -112,13 +113,10 @@ fn with_customers(
         writeln!(sections, "[[user]]\nname = '{policy}{number}'\npassword = 'pw'\n{keys}")
             .expect("infallible write");
     }
-    for node in fixture.bed.nodes.values() {
-        node.reconfigure(|text| text + &sections)?;
-    }
+    reconfigure_all(&fixture.bed, |text| text + &sections)?;
     let played = play(fixture);
     set_drops(fixture, &[])?;
-    let mut nodes = fixture.bed.nodes.values();
-    played.and(nodes.try_for_each(|node| node.reconfigure(|text| text.replace(&sections, ""))))
+    played.and(reconfigure_all(&fixture.bed, |text| text.replace(&sections, "")))
 }
 
 fn connect_carrier(fixture: &ChaosFixture, (policy, source_port): (&str, u16)) -> Result<Simulator> {
@@ -131,8 +129,7 @@ fn connect_carrier(fixture: &ChaosFixture, (policy, source_port): (&str, u16)) -
         host_name: format!("{policy}%"),
         ..fixture.bed.plan()
     };
-    let mut carrier =
-        Simulator::spawn_by(fixture.bed.lac.command(current_executable()), &fixture.bed.with_version(plan))?;
+    let mut carrier = spawn_lacs(&fixture.bed, &fixture.bed.with_version(plan))?;
     carrier.dial(CUSTOMERS, Some(100))?;
     carrier
         .wait_until("all lines up", WAIT_TIMEOUT, |report| report.sessions_open == u64::from(CUSTOMERS))?;

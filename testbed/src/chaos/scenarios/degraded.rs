@@ -9,8 +9,8 @@ use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab, POOL};
 
 use super::super::new_lacs::NewLacBatch;
-use super::network::{groups_by_node, member};
-use super::restart::move_groups;
+use super::network::{expect_same_groups, groups_by_node, member};
+use super::restart::undrain_node;
 
 /// How long a link is down or a process is frozen.
 const FAULT_DURATION: Duration = Duration::from_secs(30);
@@ -60,13 +60,7 @@ fn without_core_router(fixture: &mut ChaosFixture) -> Result<()> {
     }
     fixture.measure_event(|bed| bed.resume_router(2))?;
     fixture.restore()?;
-    let after = groups_by_node(&fixture.bed)?;
-    if after != before {
-        fixture.violation(format!(
-            "no node had a route to the core, and groups moved: {before:?}, then {after:?}"
-        ));
-    }
-    Ok(())
+    expect_same_groups(fixture, &before, "no node had a route to the core")
 }
 
 /// Checks that `holdfast why` on every node blames the provider's network, not the subscriber.
@@ -162,7 +156,7 @@ pub(super) fn expect_not_next_hop(fixture: &mut ChaosFixture, router: u8, victim
 pub(super) fn undrain_when_reachable(fixture: &mut ChaosFixture, victim: u8) -> Result<()> {
     wait_reachable(&fixture.bed, victim)?;
     fixture.restore()?;
-    fixture.measure_event(|bed| move_groups(bed, "undrain", victim, |groups| groups > 0))?;
+    fixture.measure_event(|bed| undrain_node(bed, victim))?;
     fixture.restore()
 }
 

@@ -20,7 +20,8 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use nix::sys::signal::Signal;
 
 use self::traffic::{PseudowireEndpoint, TrafficThread};
-use super::restart::move_groups;
+use super::restart::{drain_node, undrain_node};
+use super::steps::{isolate, reconfigure_all};
 
 const PEER: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 201);
 
@@ -37,11 +38,7 @@ const FAULTS: [(&str, ScenarioStepFn, ScenarioStepFn); 5] = [
     ),
     (
         "partition",
-        |bed, _, node| {
-            bed.mesh.drop_from(node);
-            bed.mesh.drop_to(node);
-            Ok(())
-        },
+        |bed, _, node| isolate(bed, node),
         |bed, _, _| {
             bed.mesh.heal();
             Ok(())
@@ -52,11 +49,7 @@ const FAULTS: [(&str, ScenarioStepFn, ScenarioStepFn); 5] = [
         |_, switch, node| set_link(switch, node, "down"),
         |_, switch, node| set_link(switch, node, "up"),
     ),
-    (
-        "drain",
-        |bed, _, node| move_groups(bed, "drain", node, |groups| groups == 0),
-        |bed, _, node| move_groups(bed, "undrain", node, |groups| groups > 0),
-    ),
+    ("drain", |bed, _, node| drain_node(bed, node), |bed, _, node| undrain_node(bed, node)),
 ];
 
 pub(crate) fn fail_owner(fixture: &mut ChaosFixture) -> Result<()> {
@@ -89,7 +82,7 @@ fn with_traffic(
          send_session_id = 1\nreceive_session_id = 1\nsequencing = true\nbroadcast_rate = 100000\n\n\
          [[pseudowire]]\nname = 'dialled'\ntrunk = 'trunk'\nvlan = 101\nsignalling = 'dial'\npeer = '{PEER}'\nlac = 'others'\nbroadcast_rate = 100000\n"
     );
-    fixture.bed.nodes.values().try_for_each(|node| node.reconfigure(|text| text + &sections))?;
+    reconfigure_all(&fixture.bed, |text| text + &sections)?;
     let peer = fixture.bed.lac.enter(|| UdpSocket::bind((PEER, 1702)))??;
     peer.connect((ANYCAST, 1701))?;
     peer.set_nonblocking(true)?;
@@ -106,7 +99,7 @@ fn with_traffic(
     let result = play(fixture, &switch, &traffic);
     traffic.stop().into_iter().for_each(|fault| fixture.violation(fault));
     result?;
-    fixture.bed.nodes.values().try_for_each(|node| node.reconfigure(|text| text.replace(&sections, "")))?;
+    reconfigure_all(&fixture.bed, |text| text.replace(&sections, ""))?;
     Ok(retry(|| {
         let sessions = fixture.bed.nodes[&1].sessions().map_err(Error::unmet)?;
         expect_that(!sessions.iter().any(|session| session.user.starts_with("pseudowire:")), || {

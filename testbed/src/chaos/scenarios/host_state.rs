@@ -15,6 +15,7 @@ use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab};
 
 use super::degraded::undrain_when_reachable;
+use super::steps::node_ids;
 
 /// Long enough for a repair or a failover, and then for several pings of each session.
 const OBSERVATION: Duration = Duration::from_secs(8);
@@ -49,7 +50,7 @@ pub(crate) fn damage_each(fixture: &mut ChaosFixture) -> Result<()> {
         if fixture.bed.cluster_view()?.nodes.iter().any(|member| member.groups == 0) {
             undrain_when_reachable(fixture, victim)?;
         }
-        let all = Vec::from_iter(fixture.bed.nodes.keys().copied());
+        let all = node_ids(&fixture.bed);
         play(fixture, &damage, &all)?;
     }
     without_tun(fixture, &config.tun.name)
@@ -57,7 +58,7 @@ pub(crate) fn damage_each(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// One case of each outcome, which is short enough for CI.
 pub(crate) fn damage_some(fixture: &mut ChaosFixture) -> Result<()> {
-    let (tun, all) = (config(fixture)?.tun.name, Vec::from_iter(fixture.bed.nodes.keys().copied()));
+    let (tun, all) = (config(fixture)?.tun.name, node_ids(&fixture.bed));
     play(fixture, &damage_of(HostItem::Link, &tun), &all)?;
     let victim = fixture.owner()?;
     play(fixture, &damage_of(HostItem::Ipv4Forwarding, &tun), &[victim])

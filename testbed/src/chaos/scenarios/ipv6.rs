@@ -14,6 +14,7 @@ use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::real_client::RealClient;
 use holdfast_lab::cluster::topology::CORE6;
 use holdfast_lab::dhcp6::{global_address, leased_address, start_dhcp6c, start_networkd};
+use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::node_config::USER;
@@ -77,7 +78,7 @@ fn with_networkd(fixture: &mut ChaosFixture) -> Result<()> {
     guest.check(&format!("echo +{PAST_T1} >/run/clock; ip addr add 192.0.2.99/32 dev lo"))?;
     wait_for(guest, NETWORKD_RENEW, 1)?;
     wait_for(guest, NETWORKD_REPLY, replies + 1)?;
-    expect(count(guest, NETWORKD_SOLICIT) == solicits, || guest.read("dhcp6c.log"))?;
+    expect_that(count(guest, NETWORKD_SOLICIT) == solicits, || guest.read("dhcp6c.log"))?;
     expect_addresses(fixture, line, prefix, "networkd after the Renew")?;
     fixture.restore()?;
     fixture.real_client()?.expect_undisturbed()?;
@@ -101,12 +102,12 @@ fn with_dhcp6c(fixture: &mut ChaosFixture) -> Result<()> {
     advance_clock(guest, PAST_T1)?;
     wait_for(guest, RENEW, 1)?;
     wait_for(guest, REPLY, replies + 1)?;
-    expect(count(guest, REBIND) == 0, || {
+    expect_that(count(guest, REBIND) == 0, || {
         format!("the Renew was not answered\n{}", guest.read("dhcp6c.log"))
     })?;
     expect_addresses(fixture, line, prefix, "after the Renew")?;
     let second = owner(fixture, line)?;
-    expect(second != first, || format!("node {first} is dead and owns the session"))?;
+    expect_that(second != first, || format!("node {first} is dead and owns the session"))?;
     fixture.restore()?;
 
     // Drop the next Renew, so that the client must rebind.
@@ -141,10 +142,10 @@ fn expect_addresses(
 ) -> Result<()> {
     let client = fixture.real_client()?;
     let found = ClientAddresses::of(client)?;
-    expect(found == line, || format!("{when}: the client had {line:?} and has {found:?}"))?;
-    expect(prefix.contains(&line.lan), || format!("{when}: {line:?} does not use {prefix}"))?;
+    expect_that(found == line, || format!("{when}: the client had {line:?} and has {found:?}"))?;
+    expect_that(prefix.contains(&line.lan), || format!("{when}: {line:?} does not use {prefix}"))?;
     let known = delegated(fixture, line)?;
-    expect(known == prefix, || format!("{when}: {prefix} has become {known}"))?;
+    expect_that(known == prefix, || format!("{when}: {prefix} has become {known}"))?;
     for address in [line.link, line.leased, line.lan] {
         let ping = client.guest().check(&format!("ping -6 -c 3 -i 0.2 -W 2 -I {address} {CORE6}"));
         ping.map_err(|error| Error::Unmet(format!("{when}: {error}")))?;
@@ -159,7 +160,9 @@ fn delegated(fixture: &ChaosFixture, line: ClientAddresses) -> Result<Ipv6Net> {
         let mut sessions = node.sessions()?;
         sessions.retain(|session| is_client_session(session, line));
         let prefixes: Vec<_> = sessions.into_iter().filter_map(|session| session.delegated_prefix).collect();
-        expect(prefixes.len() == 1, || format!("the client's prefixes at node {}: {prefixes:?}", node.id))?;
+        expect_that(prefixes.len() == 1, || {
+            format!("the client's prefixes at node {}: {prefixes:?}", node.id)
+        })?;
         all.extend(prefixes);
     }
     all.dedup();
@@ -205,8 +208,4 @@ fn wait_for(guest: &Guest, words: &str, times: usize) -> Result<()> {
     let what = format!("{words:?} appears {times} times");
     wait::wait_for(&what, TIMEOUT, || Ok(guest.read("dhcp6c.log")), |_| count(guest, words) >= times)
         .map(drop)
-}
-
-fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<()> {
-    holds.ok_or_else(|| Error::Unmet(otherwise()))
 }

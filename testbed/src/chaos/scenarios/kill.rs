@@ -10,6 +10,8 @@ use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::ChaosLab;
 use nix::sys::signal::Signal;
 
+use super::steps::node_ids;
+
 const HANG_DURATION: Duration = Duration::from_secs(30);
 /// The start of a line in the nodes' configuration, and its replacement with `--sabotage`.
 const SESSION_LIMIT: &str = "\nmax_sessions = ";
@@ -39,7 +41,7 @@ fn renice_simulator(fixture: &ChaosFixture, niceness: &str) -> Result<()> {
 
 /// Restarts the nodes one at a time with another number of packet threads.
 fn change_shards(fixture: &mut ChaosFixture, from: usize, to: usize) -> Result<()> {
-    for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
+    for id in node_ids(&fixture.bed) {
         let node = fixture.bed.node(id)?;
         node.edit_configuration(|text| {
             text.replace(&format!("shards = {from}\n"), &format!("shards = {to}\n"))
@@ -65,8 +67,7 @@ pub(crate) fn forwarder(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 pub(super) fn each(fixture: &mut ChaosFixture) -> Result<()> {
-    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
-    nodes.into_iter().try_for_each(|victim| kill(fixture, victim))
+    node_ids(&fixture.bed).into_iter().try_for_each(|victim| kill(fixture, victim))
 }
 
 pub(crate) fn each_then_under_load(fixture: &mut ChaosFixture) -> Result<()> {

@@ -13,6 +13,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
 use super::degraded::undrain_when_reachable;
+use super::steps::node_ids;
 
 const FAILURE_DURATION: Duration = Duration::from_secs(15);
 /// Maximum delay between the link failure and the kill.
@@ -67,7 +68,7 @@ struct LinkFailureRound {
 }
 
 pub(crate) fn random_failures(fixture: &mut ChaosFixture) -> Result<()> {
-    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
+    let nodes = node_ids(&fixture.bed);
     for _ in 0..fixture.rounds {
         let round = LinkFailureRound::choose(&mut fixture.rng, &nodes);
         run_round(fixture, round)?;

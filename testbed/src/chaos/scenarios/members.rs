@@ -3,7 +3,8 @@
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 
-use super::restart::{CALL_RATE, move_groups};
+use super::restart::{CALL_RATE, undrain_node};
+use super::steps::node_ids;
 
 /// Adds two nodes, then removes them.
 pub(crate) fn grow_and_shrink(fixture: &mut ChaosFixture) -> Result<()> {
@@ -29,7 +30,7 @@ fn next_id(fixture: &ChaosFixture) -> u8 {
 
 /// Starts a new node, adds it as a Raft voter and moves some of the tunnel groups to it.
 fn join(fixture: &mut ChaosFixture, id: u8) -> Result<()> {
-    let mut members: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
+    let mut members = node_ids(&fixture.bed);
     members.push(id);
     reload_with(fixture, &members)?;
     fixture.bed.start_joining_node(id, &members)?;
@@ -39,8 +40,7 @@ fn join(fixture: &mut ChaosFixture, id: u8) -> Result<()> {
         bed.node(id)?.wait_ready()
     })?;
     fixture.bed.set_members(&members)?;
-    fixture
-        .measure_event_under_load(CALL_RATE, |bed| move_groups(bed, "undrain", id, |groups| groups > 0))?;
+    fixture.measure_event_under_load(CALL_RATE, |bed| undrain_node(bed, id))?;
     fixture.restore()
 }
 
@@ -52,7 +52,7 @@ fn leave(fixture: &mut ChaosFixture, id: u8) -> Result<()> {
         Ok(())
     })?;
     fixture.bed.remove_node(id)?;
-    let members: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
+    let members = node_ids(&fixture.bed);
     reload_with(fixture, &members)?;
     fixture.restore()
 }
@@ -60,8 +60,7 @@ fn leave(fixture: &mut ChaosFixture, id: u8) -> Result<()> {
 /// Reloads each node in turn with the new member list.
 fn reload_with(fixture: &mut ChaosFixture, members: &[u8]) -> Result<()> {
     fixture.bed.set_members(members)?;
-    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
-    for id in nodes {
+    for id in node_ids(&fixture.bed) {
         fixture.measure_event_under_load(CALL_RATE, |bed| {
             let report = bed.node(id)?.run_cli(&["reload"])?;
             let applied = report["applied"].as_array().into_iter().flatten();

@@ -7,6 +7,7 @@ use holdfast_lab::cluster::topology::{CORE, ChaosLab};
 use holdfast_lab::error::expect_that;
 
 use super::kill;
+use super::restart::{drain_node, undrain_node};
 
 pub(crate) fn hand_over_and_kill(fixture: &mut ChaosFixture) -> Result<()> {
     let sessions = fixture.bed.node(1)?.sessions()?;
@@ -34,8 +35,8 @@ fn hand_over_idle_client(fixture: &mut ChaosFixture) -> Result<()> {
         let sessions = fixture.bed.node(1)?.sessions()?;
         let session = sessions.iter().find(|session| session.address.as_ref() == Some(&address));
         let owner = session.map_or(0, |session| session.owner.get() as u8);
-        super::restart::move_groups(&mut fixture.bed, "drain", owner, |groups| groups == 0)?;
-        super::restart::move_groups(&mut fixture.bed, "undrain", owner, |groups| groups > 0)?;
+        drain_node(&mut fixture.bed, owner)?;
+        undrain_node(&mut fixture.bed, owner)?;
     }
     let client = fixture.real_client()?;
     client.expect_undisturbed()?;

@@ -12,7 +12,8 @@ use holdfast_lab::cluster::process_faults::ProcessFault;
 use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::load_generator::Impairment;
 
-use super::restart::move_groups;
+use super::restart::undrain_node;
+use super::steps::{isolate, node_ids};
 
 const PARTITION: Duration = Duration::from_secs(30);
 /// Longer than most LACs wait for an answer.
@@ -37,14 +38,9 @@ pub(crate) fn partition_leader(fixture: &mut ChaosFixture) -> Result<()> {
     partition(fixture, victim)
 }
 
-/// Partitions a node from the other members. It still reaches the LACs and the core.
 fn partition(fixture: &mut ChaosFixture, victim: u8) -> Result<()> {
     fixture.note(format!("node {victim}"));
-    fixture.measure_event_for(PARTITION, |bed| {
-        bed.mesh.drop_from(victim);
-        bed.mesh.drop_to(victim);
-        Ok(())
-    })?;
+    fixture.measure_event_for(PARTITION, |bed| isolate(bed, victim))?;
     heal(fixture)
 }
 
@@ -82,10 +78,7 @@ pub(crate) fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
         bed.mesh.block_udp(victim);
         Ok(())
     })?;
-    let after = groups_by_node(&fixture.bed)?;
-    if after != before {
-        fixture.violation(format!("TCP passes, and groups moved: {before:?}, then {after:?}"));
-    }
+    expect_same_groups(fixture, &before, "TCP passes")?;
     let warnings = fixture.bed.cluster_view()?.warnings;
     if !warnings.iter().any(|warning| warning.starts_with("no UDP arrives")) {
         fixture.violation(format!("cluster status lacks the expected warning: {warnings:?}"));
@@ -110,7 +103,7 @@ pub(crate) fn lossy_without_udp(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Each router loses its link to a different node.
 pub(crate) fn routers_differ(fixture: &mut ChaosFixture) -> Result<()> {
-    let ids: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
+    let ids = node_ids(&fixture.bed);
     let [first, second, ..] = ids[..] else {
         return Err(Error::Unmet("routers-differ needs two nodes".into()));
     };
@@ -143,13 +136,7 @@ pub(crate) fn no_route_to_lacs(fixture: &mut ChaosFixture) -> Result<()> {
     }
     fixture.measure_event(set_lac_routes(&all, true))?;
     fixture.restore()?;
-    let after = groups_by_node(&fixture.bed)?;
-    if after != before {
-        fixture.violation(format!(
-            "no node had a route to the LACs, and groups moved: {before:?}, then {after:?}"
-        ));
-    }
-    Ok(())
+    expect_same_groups(fixture, &before, "no node had a route to the LACs")
 }
 
 /// Checks that a node without a route to the LACs loses its groups, and gets them back only after an undrain.
@@ -170,7 +157,7 @@ fn without_lac_route(fixture: &mut ChaosFixture, victim: u8, time: Duration) -> 
         fixture.violation(format!("with its route restored, and without an operator command: {back:?}"));
     }
     fixture.restore()?;
-    fixture.measure_event(|bed| move_groups(bed, "undrain", victim, |groups| groups > 0))?;
+    fixture.measure_event(|bed| undrain_node(bed, victim))?;
     fixture.restore()
 }
 
@@ -187,6 +174,19 @@ fn set_lac_routes(nodes: &[u8], up: bool) -> impl FnOnce(&mut ChaosLab) -> Resul
 pub(super) fn groups_by_node(bed: &ChaosLab) -> Result<BTreeMap<u8, u32>> {
     let nodes = bed.cluster_view()?.nodes.into_iter();
     Ok(nodes.map(|member| (member.id, member.groups)).collect())
+}
+
+/// Reports a violation if groups have moved although `why_not` was the case.
+pub(super) fn expect_same_groups(
+    fixture: &mut ChaosFixture,
+    before: &BTreeMap<u8, u32>,
+    why_not: &str,
+) -> Result<()> {
+    let after = groups_by_node(&fixture.bed)?;
+    if after != *before {
+        fixture.violation(format!("{why_not}, and groups moved: {before:?}, then {after:?}"));
+    }
+    Ok(())
 }
 
 /// Returns a node's entry in the cluster status.

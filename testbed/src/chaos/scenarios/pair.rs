@@ -13,7 +13,8 @@ use holdfast_lab::cluster::excuses::Excuse;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::ChaosLab;
 
-use super::restart::{self, CALL_RATE, move_groups};
+use super::restart::{self, CALL_RATE, undrain_node};
+use super::steps::isolate;
 use super::upgrade;
 
 /// Longer than the 31 s after which a LAC gives up a tunnel.
@@ -32,7 +33,7 @@ pub(crate) fn promote_each(fixture: &mut ChaosFixture) -> Result<()> {
 /// The survivor is partitioned first, so it lacks the calls that the majority has answered since.
 pub(crate) fn promote_one_of_three(fixture: &mut ChaosFixture) -> Result<()> {
     let survivor = fixture.least_loaded_follower()?;
-    inject_and_clear_calls(fixture, BRIEF, |bed| partition(bed, survivor))?;
+    inject_and_clear_calls(fixture, BRIEF, |bed| isolate(bed, survivor))?;
     promote_survivor(fixture, survivor, OUTAGE)?;
     match fixture.bed.sum_counters(|name| name == "tunnels_caught_up_total")? {
         0 => Err(Error::Unmet("no tunnel had to catch up on the survivor".into())),
@@ -43,7 +44,7 @@ pub(crate) fn promote_one_of_three(fixture: &mut ChaosFixture) -> Result<()> {
 /// Node 2 is promoted while node 1 still runs behind a partition. When the partition heals, node 1 must exit
 /// as obsolete despite its lower ID.
 pub(crate) fn promote_one_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
-    lose_quorum(fixture, BRIEF, |bed| partition(bed, 2))?;
+    lose_quorum(fixture, BRIEF, |bed| isolate(bed, 2))?;
     inject_and_clear_calls(fixture, OUTAGE, |bed| promote(bed, 2))?;
     fixture.measure_event(|bed| heal(bed, 1))?;
     add_again(fixture, 2, 1)?;
@@ -54,7 +55,7 @@ pub(crate) fn promote_one_in_partition(fixture: &mut ChaosFixture) -> Result<()>
 /// it was promoted later.
 pub(crate) fn promote_both_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
     inject_and_clear_calls(fixture, BRIEF, |bed| {
-        partition(bed, 2)?;
+        isolate(bed, 2)?;
         promote(bed, 1)?;
         promote(bed, 2)?;
         bed.wait_routes()
@@ -62,7 +63,7 @@ pub(crate) fn promote_both_in_partition(fixture: &mut ChaosFixture) -> Result<()
     inject_and_clear_calls(fixture, BRIEF, |bed| heal(bed, 2))?;
     // As a one-member cluster, node 2 could run alone. It must still refuse to serve when it restarts out of
     // node 1's reach.
-    partition(&mut fixture.bed, 2)?;
+    isolate(&mut fixture.bed, 2)?;
     start_obsolete(&mut fixture.bed, 2)?;
     let announcing = fixture.bed.router(1).nodes_for(&holdfast_lab::cluster::ANYCAST.to_string())?;
     if announcing != [1] {
@@ -148,14 +149,8 @@ fn inject_and_clear_calls(
     fixture.hang_up_spare_calls()
 }
 
-fn partition(bed: &mut ChaosLab, id: u8) -> Result<()> {
-    bed.mesh.drop_from(id);
-    bed.mesh.drop_to(id);
-    Ok(())
-}
-
 fn power_off(bed: &mut ChaosLab, id: u8) -> Result<()> {
-    partition(bed, id)?;
+    isolate(bed, id)?;
     let node = bed.node(id)?;
     node.kill_speaker();
     node.kill()
@@ -192,7 +187,7 @@ fn start_and_add(bed: &mut ChaosLab, member: u8, id: u8) -> Result<()> {
     bed.node(id)?.spawn()?;
     retry(|| command(bed, member, &["add", &id.to_string()]))?;
     bed.node(id)?.wait_ready()?;
-    move_groups(bed, "undrain", id, |groups| groups > 0)
+    undrain_node(bed, id)
 }
 
 fn promote(bed: &ChaosLab, id: u8) -> Result<()> {

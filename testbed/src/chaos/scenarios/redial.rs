@@ -4,12 +4,13 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use holdfast_host::command::current_executable;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
-use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator, SimulatorReport, UNANSWERED};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, SimulatorReport, UNANSWERED};
 
 use super::sick::recover;
+use super::steps::spawn_lacs;
+use crate::bench::ping_every;
 
 /// Tunnels per wave. Three waves leave less than 10 % of the IDs free.
 const TUNNELS: u32 = 20_000;
@@ -59,12 +60,7 @@ pub(crate) fn storm(fixture: &mut ChaosFixture) -> Result<()> {
 /// up.
 fn wave(fixture: &mut ChaosFixture, number: usize, tunnels: u32) -> Result<u64> {
     // Stop the fast pings: 20,000 per second would use the CPU time that the waves need.
-    fixture.simulator.request(&Command::Ping {
-        interval_ms: 1_000,
-        host: None,
-        fast_sessions: 0,
-        fast_interval_us: 0,
-    })?;
+    fixture.simulator.request(&ping_every(1_000, None))?;
     fixture.bed.lac.ip("route replace local 10.10.4.0/22 dev lo")?;
     let plan = LoadGeneratorConfig {
         lacs: LACS,
@@ -82,7 +78,7 @@ fn wave(fixture: &mut ChaosFixture, number: usize, tunnels: u32) -> Result<u64> 
     let before = (relayed(fixture)?, failovers(fixture)?);
     // Each wave uses a new simulator with the same addresses. A reused one would still be busy with its
     // closed tunnels.
-    let mut lacs = Simulator::spawn_by(fixture.bed.lac.command(current_executable()), &plan)?;
+    let mut lacs = spawn_lacs(&fixture.bed, &plan)?;
     let start = Instant::now();
     // The number that connect before their LAC times out depends on the machine's speed, so redial the rest.
     let report = watch_until(fixture, "all tunnels are up", DIAL_TIMEOUT, || {

@@ -11,6 +11,8 @@ use holdfast_lab::error::expect_that;
 use nix::sys::signal::Signal;
 use rand::RngExt;
 
+use super::steps::node_ids;
+
 /// Calls per second.
 pub(super) const CALL_RATE: f64 = 40.0;
 /// Timeout for a drain or undrain.
@@ -22,7 +24,7 @@ const MAX_BLACKOUT: Duration = Duration::from_secs(15);
 
 /// Restarts each node with SIGTERM while calls arrive.
 pub(crate) fn rolling(fixture: &mut ChaosFixture) -> Result<()> {
-    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
+    let nodes = node_ids(&fixture.bed);
     let standalone = !fixture.is_cluster();
     for id in nodes {
         fixture.measure_event_under_load(CALL_RATE, |bed| {
@@ -86,10 +88,8 @@ fn restart_in_turn(node: &mut Node) -> Result<(Instant, Instant)> {
 
 /// Drains, restarts and undrains each node.
 pub(super) fn drain(fixture: &mut ChaosFixture) -> Result<()> {
-    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
-    for id in nodes {
-        fixture
-            .measure_event_under_load(CALL_RATE, |bed| move_groups(bed, "drain", id, |groups| groups == 0))?;
+    for id in node_ids(&fixture.bed) {
+        fixture.measure_event_under_load(CALL_RATE, |bed| drain_node(bed, id))?;
         let reason = fixture.bed.node(id)?.unready_reason()?;
         if !reason.contains("owns no tunnel groups") {
             fixture.violation(format!("node {id} is drained, but /ready reports: {reason:?}"));
@@ -99,9 +99,7 @@ pub(super) fn drain(fixture: &mut ChaosFixture) -> Result<()> {
             bed.node(id)?.start()
         })?;
         fixture.restore()?;
-        fixture.measure_event_under_load(CALL_RATE, |bed| {
-            move_groups(bed, "undrain", id, |groups| groups > 0)
-        })?;
+        fixture.measure_event_under_load(CALL_RATE, |bed| undrain_node(bed, id))?;
         fixture.restore()?;
         let reason = fixture.bed.node(id)?.unready_reason()?;
         if !reason.is_empty() {
@@ -138,14 +136,17 @@ pub(super) fn maintenance(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.restore()
 }
 
+pub(super) fn drain_node(bed: &mut ChaosLab, id: u8) -> Result<()> {
+    move_groups(bed, "drain", id, |groups| groups == 0)
+}
+
+pub(super) fn undrain_node(bed: &mut ChaosLab, id: u8) -> Result<()> {
+    move_groups(bed, "undrain", id, |groups| groups > 0)
+}
+
 /// Runs `cluster drain` or `cluster undrain`, and waits until the node's group count satisfies `wanted`.
 /// Retries, because a node whose links have just recovered is refused groups for a few seconds.
-pub(super) fn move_groups(
-    bed: &mut ChaosLab,
-    order: &str,
-    id: u8,
-    wanted: impl Fn(u32) -> bool,
-) -> Result<()> {
+fn move_groups(bed: &mut ChaosLab, order: &str, id: u8, wanted: impl Fn(u32) -> bool) -> Result<()> {
     let deadline = Instant::now() + HANDOVER_TIMEOUT;
     while let Err(error) = bed.node(id)?.run_cli(&["cluster", order, &id.to_string()]) {
         if Instant::now() > deadline {

@@ -18,6 +18,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::Command;
 
 use super::radius;
+use super::steps::{isolate, reconfigure_all};
 
 /// Longer than the 31 seconds after which a LAC gives up.
 const SHORT: Duration = Duration::from_secs(40);
@@ -31,9 +32,9 @@ const SHORT_ISOLATION: &str = "[cluster]\nisolation_limit = 60\n";
 
 /// A majority is dead for 40 seconds.
 pub(super) fn short(fixture: &mut ChaosFixture) -> Result<()> {
-    reconfigure(fixture, |text| text + FAST_AUDIT)?;
+    reconfigure_all(&fixture.bed, |text| text + FAST_AUDIT)?;
     outage_with_accounting(fixture, SHORT, kill_majority)?;
-    reconfigure(fixture, |text| text.replace(FAST_AUDIT, ""))
+    reconfigure_all(&fixture.bed, |text| text.replace(FAST_AUDIT, ""))
 }
 
 /// A majority is dead for five minutes, with the default settings. xl2tpd sends a HELLO every minute.
@@ -60,8 +61,7 @@ pub(crate) fn without_accounting(fixture: &mut ChaosFixture) -> Result<()> {
 pub(crate) fn flapping(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
     fixture.simulator.request(&Command::Mark)?;
-    fixture.bed.mesh.drop_from(victim);
-    fixture.bed.mesh.drop_to(victim);
+    isolate(&mut fixture.bed, victim)?;
     wait_for_problem(fixture, victim, "riding_through")?;
     fixture.expect_new_calls()?;
     fixture.begin_excuse(Excuse::NoQuorum)?;
@@ -215,10 +215,6 @@ fn wait_for_stops(fixture: &mut ChaosFixture) -> Result<()> {
         Ok(radius::differences(fixture)?.is_empty())
     })?;
     radius::check_accounting(fixture, "after the outage")
-}
-
-fn reconfigure(fixture: &ChaosFixture, change: impl Fn(String) -> String) -> Result<()> {
-    fixture.bed.nodes.values().try_for_each(|node| node.reconfigure(&change))
 }
 
 /// Replaces a text in every configuration, and restarts all nodes.

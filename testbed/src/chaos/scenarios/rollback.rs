@@ -19,6 +19,7 @@ use holdfast_lab::load_generator::Command;
 use holdfast_lab::node_program::{PREVIOUS_RELEASE, build_release};
 
 use self::session_kinds::LacsAndNextLns;
+use super::steps::node_ids;
 use super::upgrade::{expect_start_refused, finalize, replace_binary, wait_table_version};
 use super::{ethernet, radius};
 
@@ -37,7 +38,7 @@ pub(crate) fn upgrade_and_roll_back(fixture: &mut ChaosFixture, old_version: u32
     if old_version < ROLLBACK_VERSION {
         expect_start_refused(fixture, 1, [&new, &previous], "upgrade all members to Holdfast 0.4.0 first")?;
         previous = build_release(PREVIOUS_RELEASE).map_err(Error::unmet)?;
-        for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
+        for id in node_ids(&fixture.bed) {
             replace_binary(fixture, id, &previous, old_version)?;
         }
     }
@@ -74,8 +75,7 @@ pub(crate) fn upgrade_and_roll_back(fixture: &mut ChaosFixture, old_version: u32
 
 /// A rolling restart. While the releases are mixed, the finalization must be refused.
 fn replace_all(fixture: &mut ChaosFixture, program: &Path) -> Result<()> {
-    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
-    for (position, id) in nodes.into_iter().enumerate() {
+    for (position, id) in node_ids(&fixture.bed).into_iter().enumerate() {
         if position > 0 {
             expect_refusal(&fixture.bed)?;
         }

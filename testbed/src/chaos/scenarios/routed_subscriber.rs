@@ -4,8 +4,11 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use holdfast_host::wait;
-use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::error::expect_that;
+
+use super::steps::reconfigure_all;
 
 const SITE: &str = "site";
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
@@ -19,13 +22,13 @@ pub(crate) fn routed_network(fixture: &mut ChaosFixture) -> Result<()> {
     let client = fixture.redial_as(SITE, &[])?;
     let address = client.address();
     client.add_lan_host(HOST)?;
-    expect(address == ADDRESS, || format!("the site was given {address}"))?;
+    expect_that(address == ADDRESS, || format!("the site was given {address}"))?;
     // The router sends the site's traffic only to the session's owner, but every node has a route for it.
     let owner = wait_for(fixture, "one node to announce the site", |hops| hops.len() == 1)?[0];
     for node in fixture.bed.nodes.values() {
         for network in NETWORKS {
             let routes = node.kernel_routes(network)?;
-            expect(routes.contains("dev "), || format!("node {} has no route for {network}", node.id))?;
+            expect_that(routes.contains("dev "), || format!("node {} has no route for {network}", node.id))?;
         }
     }
     fixture.real_client()?.ping_from(HOST)?;
@@ -53,7 +56,7 @@ pub(crate) fn routed_network(fixture: &mut ChaosFixture) -> Result<()> {
     for node in fixture.bed.nodes.values() {
         for network in NETWORKS {
             let routes = node.kernel_routes(network)?;
-            expect(routes.is_empty(), || format!("node {} still has {routes}", node.id))?;
+            expect_that(routes.is_empty(), || format!("node {} still has {routes}", node.id))?;
         }
     }
     fixture.stop_real_client();
@@ -64,12 +67,12 @@ pub(crate) fn routed_network(fixture: &mut ChaosFixture) -> Result<()> {
 /// Then removes the setting, and checks that those routes return.
 fn check_fixed_blocks(fixture: &ChaosFixture) -> Result<()> {
     let section = format!("\n[login]\nfixed_blocks = {BLOCKS:?}\n");
-    let nodes = || fixture.bed.nodes.values();
-    nodes().try_for_each(|node| node.reconfigure(|text| text + &section))?;
-    wait_for_routes(fixture, BLOCKS, "all nodes to announce the blocks", |hops| hops.len() == nodes().len())?;
+    let nodes = fixture.bed.nodes.len();
+    reconfigure_all(&fixture.bed, |text| text + &section)?;
+    wait_for_routes(fixture, BLOCKS, "all nodes to announce the blocks", |hops| hops.len() == nodes)?;
     wait_for(fixture, "no routes within the blocks", <[u8]>::is_empty)?;
     fixture.real_client()?.ping_from(HOST)?;
-    nodes().try_for_each(|node| node.reconfigure(|text| text.replace(&section, "")))?;
+    reconfigure_all(&fixture.bed, |text| text.replace(&section, ""))?;
     wait_for_routes(fixture, BLOCKS, "all nodes to withdraw the blocks", <[u8]>::is_empty)?;
     wait_for(fixture, "one node to announce the site", |hops| hops.len() == 1)?;
     fixture.real_client()?.ping_from(HOST)?;
@@ -89,8 +92,4 @@ fn wait_for_routes(
 ) -> Result<Vec<u8>> {
     let hops = || Ok([fixture.bed.nodes_for(networks[0])?, fixture.bed.nodes_for(networks[1])?]);
     wait::wait_for(what, ROUTES_TIMEOUT, hops, |hops| hops.iter().all(|it| fits(it))).map(|[first, _]| first)
-}
-
-fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<()> {
-    holds.ok_or_else(|| Error::Unmet(otherwise()))
 }

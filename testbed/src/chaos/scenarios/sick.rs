@@ -19,6 +19,7 @@ use nix::unistd::Pid;
 
 use super::degraded::expect_not_next_hop;
 use super::network::{groups_by_node, member};
+use super::steps::node_ids;
 
 /// Longer than a LAC retransmits a control message.
 const FAULT_DURATION: Duration = Duration::from_secs(45);
@@ -69,7 +70,7 @@ pub(crate) fn other_pauses(fixture: &mut ChaosFixture) -> Result<()> {
 /// Throttles all nodes. The cluster must lengthen its timers, and all nodes must stay announced.
 pub(crate) fn all_throttled(fixture: &mut ChaosFixture) -> Result<()> {
     rebalance(fixture)?;
-    let all: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
+    let all = node_ids(&fixture.bed);
     while_throttled(fixture, &all, THROTTLED, |fixture| {
         wait_for(fixture, "long timers", |view| has_timeout(view, Timers::TIMEOUT_MAX))?;
         let before = groups_by_node(&fixture.bed)?;

@@ -23,6 +23,8 @@ use rand::RngExt;
 
 use self::mass_redial::RedialledCarrier;
 use self::schedule::{Fault, ScheduledFault};
+use super::steps::{isolate, node_ids};
+use crate::bench::ping_every;
 
 pub(crate) const NAME: &str = "soak";
 
@@ -41,12 +43,7 @@ const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 pub(crate) fn run(fixture: &mut ChaosFixture) -> Result<()> {
     let (seed, members) = (fixture.params.seed, fixture.bed.nodes.len());
     expect_that(members >= 3, || "the soak needs at least three nodes".into())?;
-    fixture.simulator.request(&Command::Ping {
-        interval_ms: PING_INTERVAL_MS,
-        host: Some(CORE),
-        fast_sessions: 0,
-        fast_interval_us: 0,
-    })?;
+    fixture.simulator.request(&ping_every(PING_INTERVAL_MS, Some(CORE)))?;
     fixture.simulator.request(&Command::Probe { interval_ms: HELLO_INTERVAL_MS, repeat_ms: 0 })?;
     log(fixture, &format!("soak for {:?} with seed {seed}", fixture.duration))?;
     let end = Instant::now() + fixture.duration;
@@ -82,7 +79,7 @@ pub(crate) fn run(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 fn episode(fixture: &mut ChaosFixture, steps: &[ScheduledFault]) -> Result<()> {
-    let (members, mut lost) = (Vec::from_iter(fixture.bed.nodes.keys().copied()), None);
+    let (members, mut lost) = (node_ids(&fixture.bed), None);
     let mut unwritable = BTreeSet::new();
     for step in steps {
         let node = members[step.member];
@@ -133,10 +130,7 @@ fn inject(bed: &mut ChaosLab, fault: Fault, node: u8) -> Result<()> {
         Fault::Replacement | Fault::Kill => bed.node(node)?.kill()?,
         Fault::Shutdown => bed.node(node)?.terminate()?,
         Fault::Freeze => bed.node(node)?.freeze()?,
-        Fault::Partition => {
-            bed.mesh.drop_from(node);
-            bed.mesh.drop_to(node);
-        }
+        Fault::Partition => isolate(bed, node)?,
         Fault::OutboundPartition => bed.mesh.drop_from(node),
         Fault::InboundPartition => bed.mesh.drop_to(node),
         Fault::StalledDisk => bed.node(node)?.inject_fault(ProcessFault::StalledDisk)?,

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use holdfast_host::command::current_executable;
 use holdfast_host::process::poll;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::excuses::Excuse;
@@ -13,9 +12,10 @@ use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::Node;
 use holdfast_lab::cluster::process_faults::ProcessFault;
 use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab, FIRST_LAC, LACS};
-use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig};
 
 use super::sick::{expect_announced, recover};
+use super::steps::{node_ids, spawn_lacs};
 
 /// How long the members stay frozen: longer than a LAC's timeout, and longer than the supervising parent
 /// process tolerates a dead thread.
@@ -28,7 +28,7 @@ const FATAL_USER: &str = "site";
 
 /// One login makes the session table's `apply` panic on all members.
 pub(super) fn panic(fixture: &mut ChaosFixture) -> Result<()> {
-    for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
+    for id in node_ids(&fixture.bed) {
         let node = fixture.bed.node(id)?;
         node.set_table_panic(&format!("apply:{FATAL_USER}"));
         stop_in_turn(node)?;
@@ -43,8 +43,7 @@ pub(super) fn panic(fixture: &mut ChaosFixture) -> Result<()> {
         password: FATAL_USER.into(),
         ..fixture.bed.plan()
     };
-    let mut fatal =
-        Simulator::spawn_by(fixture.bed.lac.command(current_executable()), &fixture.bed.with_version(plan))?;
+    let mut fatal = spawn_lacs(&fixture.bed, &fixture.bed.with_version(plan))?;
     fixture.bed.nodes.values_mut().for_each(|node| node.set_table_panic(""));
     stay_frozen(fixture, |_| Ok(fatal.dial(1, None).map(drop)?))?;
     let panics = fixture.take_panics();

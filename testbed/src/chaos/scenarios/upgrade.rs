@@ -12,6 +12,7 @@ use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::error::expect_that;
 
 use super::restart::CALL_RATE;
+use super::steps::node_ids;
 
 /// The leader checks the version once per second, and its last message from a member may be older than that.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,7 +27,7 @@ const MIXED_RELEASE_TIME: Duration = Duration::from_millis(500);
 /// binary would drop it. Finalizing the upgrade raises the version. A node that is downgraded after that must
 /// refuse to start and log the reason.
 pub(crate) fn to_next_release(fixture: &mut ChaosFixture) -> Result<()> {
-    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
+    let nodes = node_ids(&fixture.bed);
     let (&first, &last) = nodes.first().zip(nodes.last()).expect("a cluster has nodes");
     let [old, next] = fixture.bed.programs()?;
     let version = wait_table_version(&fixture.bed, |version| version > 1)?;

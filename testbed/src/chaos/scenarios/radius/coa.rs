@@ -15,6 +15,7 @@ use holdfast_lab::radclient;
 use rand::RngExt;
 
 use super::{check_accounting, subscriber_records, wait_until};
+use crate::chaos::scenarios::steps::node_ids;
 
 /// Extra sessions that the requests target.
 const TARGET_SESSIONS: u32 = 60;
@@ -47,8 +48,7 @@ pub(crate) fn coa_and_disconnect(fixture: &mut ChaosFixture) -> Result<()> {
     // Dial extra sessions, because the permanent ones must not be disconnected.
     fixture.simulator.dial(TARGET_SESSIONS, None)?;
     fixture.simulator.wait_until("the calls", DIAL_TIMEOUT, |report| report.sessions_pending == 0)?;
-    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
-    for node in nodes {
+    for node in node_ids(&fixture.bed) {
         check_requests_at(fixture, node)?;
     }
     for change in [CoaEffect::Ending, CoaEffect::Lasting] {

@@ -19,7 +19,9 @@ use holdfast_lab::load_generator::Command;
 use holdfast_lab::radclient;
 
 use super::{record_checks, subscriber_records, wait_until};
-use crate::chaos::scenarios::restart::move_groups;
+use crate::bench::ping_every;
+use crate::chaos::scenarios::restart::{drain_node, undrain_node};
+use crate::chaos::scenarios::steps::{isolate, node_ids};
 
 /// More than three of the intervals at which nodes report their counters to each other. The checks tolerate
 /// the loss of one interval per failure.
@@ -94,19 +96,10 @@ pub(crate) fn stalled_disk(fixture: &mut ChaosFixture) -> Result<()> {
 /// idle sessions must time out although that node is dead.
 pub(crate) fn idle(fixture: &mut ChaosFixture) -> Result<()> {
     let [victim, ..] = begin(fixture)?;
-    forward_only_through(fixture, victim, |bed| {
-        bed.mesh.drop_from(victim);
-        bed.mesh.drop_to(victim);
-        Ok(())
-    })?;
+    forward_only_through(fixture, victim, |bed| isolate(bed, victim))?;
     fixture.restore()?;
     expect_all_online(fixture)?;
-    fixture.simulator.request(&Command::Ping {
-        interval_ms: 0,
-        host: None,
-        fast_sessions: 0,
-        fast_interval_us: 0,
-    })?;
+    fixture.simulator.request(&ping_every(0, None))?;
     fixture.bed.node(victim)?.kill()?;
     fixture.ordered_disconnects += u64::from(fixture.params.sessions);
     fixture.expect_new_calls()?;
@@ -145,7 +138,7 @@ fn begin(fixture: &mut ChaosFixture) -> Result<[u8; 3]> {
     // Each HELLO adds a Raft log entry. These would slow down the restarts, and use up the log's reserved
     // space on a full disk.
     fixture.simulator.request(&Command::Probe { interval_ms: 0, repeat_ms: 0 })?;
-    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
+    let nodes = node_ids(&fixture.bed);
     expect_that(nodes.len() >= 3, || "this scenario needs three nodes".into())?;
     Ok([nodes[0], nodes[1], nodes[2]])
 }
@@ -159,10 +152,10 @@ fn end(fixture: &mut ChaosFixture) -> Result<()> {
 /// Drains the other nodes in turn, so that this node sends most of the Stops.
 fn end_on(fixture: &mut ChaosFixture, owner: u8) -> Result<()> {
     let others = Vec::from_iter(fixture.bed.nodes.keys().copied().filter(|id| *id != owner));
-    move_groups(&mut fixture.bed, "undrain", owner, |groups| groups > 0)?;
+    undrain_node(&mut fixture.bed, owner)?;
     for id in &others {
         if fixture.bed.node(*id)?.pid().is_some() {
-            move_groups(&mut fixture.bed, "drain", *id, |groups| groups == 0)?;
+            drain_node(&mut fixture.bed, *id)?;
         }
     }
     end(fixture)?;
@@ -188,7 +181,7 @@ fn forward_only_through(
     node: u8,
     fault: impl FnOnce(&mut ChaosLab) -> Result<()>,
 ) -> Result<()> {
-    move_groups(&mut fixture.bed, "drain", node, |groups| groups == 0)?;
+    drain_node(&mut fixture.bed, node)?;
     for subscriber in 0..fixture.params.sessions {
         let change = format!("User-Name={},Idle-Timeout={IDLE_TIMEOUT_S}", name_of(subscriber));
         let target = (Ipv4Addr::new(10, 2, node, 2), COA_PORT).into();
@@ -209,7 +202,7 @@ fn forward_only_through(
 }
 
 fn restart_all_with(fixture: &mut ChaosFixture, old: &str, new: &str) -> Result<()> {
-    for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
+    for id in node_ids(&fixture.bed) {
         fixture.bed.node(id)?.terminate()?;
         fixture.bed.node(id)?.edit_configuration(|text| text.replace(old, new))?;
         restore_and_undrain(fixture, id)?;

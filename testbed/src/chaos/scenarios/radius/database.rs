@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use holdfast_host::command::current_executable;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::features::radius::{SUBSCRIBERS, leases};
 use holdfast_lab::cluster::fixture::ChaosFixture;
@@ -16,6 +15,7 @@ use holdfast_lab::load_generator::{
 };
 
 use super::POLL_INTERVAL;
+use crate::chaos::scenarios::steps::{node_ids, spawn_lacs};
 
 /// User name pattern, with a number for the `%`. Each of these users may have one session.
 const USER: &str = "q%";
@@ -38,8 +38,7 @@ pub(crate) fn failovers(fixture: &mut ChaosFixture) -> Result<()> {
     if second[0].state == SessionState::Open || !reason.contains("already logged in") {
         return Err(Error::Unmet(format!("a second session of q0 is refused: {second:?}")));
     }
-    let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
-    for node in nodes {
+    for node in node_ids(&fixture.bed) {
         let stops = stops(fixture)?;
         fixture.measure_event(|bed| bed.node(node)?.kill())?;
         lines.request(&Command::HangUp { from: 0, sessions: None, by: HangUpMethod::Terminate })?;
@@ -75,7 +74,7 @@ fn subscribers(fixture: &ChaosFixture, source: Ipv4Addr, sessions: u32, user: &s
         seed: fixture.params.seed,
         ..fixture.bed.plan()
     };
-    Ok(Simulator::spawn_by(fixture.bed.lac.command(current_executable()), &plan)?)
+    spawn_lacs(&fixture.bed, &plan)
 }
 
 /// Dials all subscribers and returns their resulting states.

@@ -12,6 +12,7 @@ use holdfast_lab::freeradius::SECRET;
 use holdfast_lab::load_generator::Command;
 
 use super::{check_accounting, wait_until};
+use crate::chaos::scenarios::steps::node_ids;
 
 /// Longer than a node needs to find out whether its RADIUS requests fail while those of other members
 /// succeed.
@@ -134,7 +135,7 @@ fn lose_filter(
     victim: u8,
     check: impl Fn(&mut ChaosFixture) -> Result<()>,
 ) -> Result<()> {
-    let all = Vec::from_iter(fixture.bed.nodes.keys().copied());
+    let all = node_ids(&fixture.bed);
     let others = Vec::from_iter(all.iter().copied().filter(|node| *node != victim));
     reload(fixture, &others, USE_FILTER)?;
     place_calls(fixture)?;

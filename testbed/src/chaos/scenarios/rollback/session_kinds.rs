@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use holdfast_host::Error;
-use holdfast_host::command::current_executable;
 use holdfast_lab::caller::v3::Transport;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::Result;
@@ -15,6 +14,8 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::NodeUnderTest;
+
+use crate::chaos::scenarios::steps::{reconfigure_all, spawn_lacs};
 
 /// Calls of each kind per round. With outgoing calls enabled, one call in eight is outgoing.
 const CALLS: u32 = 8;
@@ -85,12 +86,10 @@ impl LacsAndNextLns {
                 ..bed.plan()
             };
             adjust(&mut plan);
-            lacs.push(Simulator::spawn_by(bed.lac.command(current_executable()), &plan)?);
+            lacs.push(spawn_lacs(bed, &plan)?);
         }
         let forward = next_lns::sections().replace("\"any\"", "\"switched\"");
-        for node in bed.nodes.values() {
-            node.reconfigure(|text| format!("{profiles}{text}{SECTIONS}{forward}"))?;
-        }
+        reconfigure_all(bed, |text| format!("{profiles}{text}{SECTIONS}{forward}"))?;
         Ok(Self { lacs, placed: 0, _next_lns: next_lns })
     }
 

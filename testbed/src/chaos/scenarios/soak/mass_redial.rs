@@ -3,11 +3,12 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use holdfast_host::command::current_executable;
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::topology::{ChaosLab, FIRST_LAC, LACS};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{Command, LacProfiles, LoadGeneratorConfig, Simulator};
+
+use crate::chaos::scenarios::steps::spawn_lacs;
 
 /// More than the initial setup windows of three nodes, so that calls must wait.
 pub(super) const LINES: u32 = 2_000;
@@ -36,7 +37,7 @@ impl RedialledCarrier {
             seed,
             ..bed.plan()
         });
-        Ok(Self { lacs: Simulator::spawn_by(bed.lac.command(current_executable()), &plan)?, disturbed: 0 })
+        Ok(Self { lacs: spawn_lacs(bed, &plan)?, disturbed: 0 })
     }
 
     pub(crate) fn dial_all(&mut self) -> Result<()> {
