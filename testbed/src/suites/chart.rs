@@ -10,6 +10,7 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::helm;
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 
 use super::{SuiteOutcome, TestRunContext};
 
@@ -23,7 +24,7 @@ pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     };
     context.with_node(|node| {
         let chart = HelmChart { chart: context.workspace.join("helm"), programs: programs.clone() };
-        let tests: [(&str, &dyn Fn() -> Result<()>); 11] = [
+        let tests: [(&str, &dyn Fn() -> Result<()>); 13] = [
             ("helm lint passes with Helm 3 and 4", &|| chart.lint()),
             ("rendering is reproducible, and the same with Helm 3 and 4", &|| {
                 chart.renders_deterministically()
@@ -39,15 +40,14 @@ pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
             ("NET_RAW only where it is used", &|| chart.adds_net_raw()),
             ("invalid values are rejected with a clear error", &|| chart.reports_invalid_values()),
             ("the example values in the manual are valid", &|| chart.renders_manual_example()),
+            ("the operator decides about finalization", &|| chart.leaves_finalization_to_operator()),
+            ("holdfast accepts the rendered configuration", &|| chart.config_is_accepted_by(node)),
         ];
         let mut outcome = SuiteOutcome::default();
         for (name, test) in tests {
             outcome.add(name, test().map_err(|error| error.to_string()));
         }
-        let left = chart.leaves_finalization_to_operator().map_err(|error| error.to_string());
-        outcome.add("the operator decides about finalization", left);
-        let taken = chart.config_is_accepted_by(node).map_err(|error| error.to_string());
-        outcome.add("holdfast accepts the rendered configuration", taken);
+
         outcome
     })
 }
@@ -77,6 +77,13 @@ fn values() -> Value {
     })
 }
 
+/// Writes a temporary file. JSON is valid YAML too.
+fn yaml_file(text: &str) -> Result<NamedTempFile> {
+    let file = NamedTempFile::with_suffix(".yaml").map_err(|source| Error::io("a YAML file", source))?;
+    fs::write(&file, text).map_err(|source| Error::io(&file, source))?;
+    Ok(file)
+}
+
 struct HelmChart {
     chart: PathBuf,
     programs: PathBuf,
@@ -84,8 +91,7 @@ struct HelmChart {
 
 impl HelmChart {
     fn render(&self, helm: &str, values: &Value, more: &[&str]) -> Result<String> {
-        let file = tempfile::NamedTempFile::new().map_err(|source| Error::io("values", source))?;
-        fs::write(file.path(), values.to_string()).map_err(|source| Error::io(file.path(), source))?;
+        let file = yaml_file(&values.to_string())?;
         finish(
             Command::new(self.programs.join(helm))
                 .args(["template", "lns", "--namespace", "isp", "--values"])
@@ -98,8 +104,7 @@ impl HelmChart {
     /// All objects, as the chart renders them with these values.
     fn objects(&self, values: &Value) -> Result<Vec<Value>> {
         let text = self.render("helm", values, &[])?;
-        let file = tempfile::NamedTempFile::new().map_err(|source| Error::io("manifests", source))?;
-        fs::write(file.path(), text).map_err(|source| Error::io(file.path(), source))?;
+        let file = yaml_file(&text)?;
         let script = "import json, sys, yaml; print(json.dumps([one for one in yaml.safe_load_all(open(sys.argv[1])) if one]))";
         let objects = finish(self.python().args(["-c", script]).arg(file.path()))?;
         serde_json::from_str(&objects).map_err(Error::unmet)
@@ -112,8 +117,7 @@ impl HelmChart {
     }
 
     fn lint(&self) -> Result<()> {
-        let file = tempfile::NamedTempFile::new().map_err(|source| Error::io("values", source))?;
-        fs::write(file.path(), values().to_string()).map_err(|source| Error::io(file.path(), source))?;
+        let file = yaml_file(&values().to_string())?;
         for helm in ["helm", "helm3"] {
             finish(
                 Command::new(self.programs.join(helm))
@@ -233,12 +237,7 @@ impl HelmChart {
     fn validate(&self) -> Result<()> {
         let mut plain = values();
         plain["monitoring"] = json!({ "dashboard": true });
-        let file = tempfile::Builder::new()
-            .suffix(".yaml")
-            .tempfile()
-            .map_err(|source| Error::io("manifests", source))?;
-        let text = self.render("helm", &plain, &[])?;
-        fs::write(file.path(), text).map_err(|source| Error::io(file.path(), source))?;
+        let file = yaml_file(&self.render("helm", &plain, &[])?)?;
         for version in VERSIONS {
             finish(
                 self.python()
@@ -348,9 +347,7 @@ impl HelmChart {
     fn renders_manual_example(&self) -> Result<()> {
         let page = include_str!("../../../docs/kubernetes.md");
         let values = page.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
-        let file = tempfile::NamedTempFile::new().map_err(|source| Error::io("values", source))?;
-        fs::write(file.path(), values.unwrap_or_default())
-            .map_err(|source| Error::io(file.path(), source))?;
+        let file = yaml_file(values.unwrap_or_default())?;
         let rendered = finish(
             Command::new(self.programs.join("helm"))
                 .args(["template", "lns", "--values"])

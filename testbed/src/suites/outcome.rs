@@ -1,5 +1,7 @@
 //! The result of a suite.
 
+use std::time::Instant;
+
 use serde::{Deserialize, Serialize};
 
 /// The number of passed tests of a suite, and its failures.
@@ -28,6 +30,15 @@ impl SuiteOutcome {
     pub(crate) fn merge(&mut self, other: SuiteOutcome) {
         self.passed += other.passed;
         self.failures.extend(other.failures);
+    }
+
+    /// Runs one test, prints its verdict and duration, and records its result.
+    pub(crate) fn run_timed(&mut self, name: &str, test: impl FnOnce() -> holdfast_host::Result<()>) {
+        let start = Instant::now();
+        let result = test();
+        let word = if result.is_ok() { "ok    " } else { "FAILED" };
+        println!("    {word} {name} ({:.1} s)", start.elapsed().as_secs_f32());
+        self.add(name, result.map_err(|error| error.to_string()));
     }
 
     /// Records the result of one test.

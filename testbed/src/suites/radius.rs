@@ -16,7 +16,6 @@ mod server_faults;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::time::Instant;
 
 use holdfast_host::{Error, Result};
 
@@ -49,12 +48,10 @@ fn run_all(program: &Path, context: &TestRunContext) -> SuiteOutcome {
         .chain(bulk_coa::TESTS)
         .chain(if context.long { bulk_coa::LONG_TESTS } else { &[] });
     for test in tests.filter(|test| test.name.contains(&context.filter)) {
-        let start = Instant::now();
-        let result = catch_unwind(AssertUnwindSafe(|| (test.run)(program)));
-        let result = result.unwrap_or_else(|_| Err(Error::unmet("the test panicked")));
-        let word = if result.is_ok() { "ok    " } else { "FAILED" };
-        println!("    {word} {} ({:.1} s)", test.name, start.elapsed().as_secs_f32());
-        outcome.add(test.name, result.map_err(|error| error.to_string()));
+        outcome.run_timed(test.name, || {
+            let result = catch_unwind(AssertUnwindSafe(|| (test.run)(program)));
+            result.unwrap_or_else(|_| Err(Error::unmet("the test panicked")))
+        });
     }
     outcome
 }

@@ -16,8 +16,10 @@ mod traffic;
 mod tunnel_switching;
 mod walled_garden;
 
+use holdfast_api::types::SessionInfo;
 use holdfast_host::{Error, Result};
 use holdfast_lab::dialup::{DialupSettings, PppInterface, Xl2tpdClient};
+use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{PASSWORD, Server, USERS};
@@ -142,6 +144,19 @@ pub(crate) fn run(context: &TestRunContext) -> SuiteOutcome {
 /// Returns the client settings of one of the configured users.
 fn subscriber(number: usize) -> DialupSettings {
     DialupSettings::new(LNS_ADDRESS, USERS[number], PASSWORD)
+}
+
+/// Returns the client settings of a user, with further options for pppd.
+fn dialup(user: &str, options: &[&str]) -> DialupSettings {
+    let mut dialup = DialupSettings::new(LNS_ADDRESS, user, PASSWORD);
+    dialup.ppp_options.extend(options.iter().map(ToString::to_string));
+    dialup
+}
+
+fn only_session(server: &Server) -> Result<SessionInfo> {
+    let mut sessions = server.sessions()?;
+    expect_that(sessions.len() == 1, || format!("one session expected, not {sessions:?}"))?;
+    Ok(sessions.remove(0))
 }
 
 /// Connects a client. Errors include the daemon's log.

@@ -13,7 +13,6 @@ mod unverified;
 use std::panic::catch_unwind;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::freeradius::FreeRadius;
@@ -46,11 +45,7 @@ pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
         let mut outcome = SuiteOutcome::default();
         let long = LONG_TESTS.iter().copied().flatten().filter(|_| context.long);
         for test in delivery::TESTS.iter().chain(long).filter(|test| test.name.contains(&context.filter)) {
-            let start = Instant::now();
-            let result = run_in_namespace(program, test);
-            let word = if result.is_ok() { "ok    " } else { "FAILED" };
-            println!("    {word} {} ({:.1} s)", test.name, start.elapsed().as_secs_f32());
-            outcome.add(test.name, result.map_err(|error| error.to_string()));
+            outcome.run_timed(test.name, || run_in_namespace(program, test));
         }
         outcome
     })

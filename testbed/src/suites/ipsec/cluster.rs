@@ -69,7 +69,7 @@ fn start_cluster(lab: &Lab, image: &Image) -> Result<Vec<Node>> {
         for name in ["ca.pem".to_owned(), format!("node-{id}.pem"), format!("node-{id}.key")] {
             node.guest.put(&dir.join(name))?;
         }
-        fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
+        node.start_charon()?;
         nodes.push(node);
     }
     nodes.iter().try_for_each(Node::start)?;

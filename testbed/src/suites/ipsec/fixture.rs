@@ -252,6 +252,11 @@ impl Node {
         self.guest.check(run).map(drop)
     }
 
+    /// Starts charon with the connections that the node generates.
+    pub(crate) fn start_charon(&self) -> Result<()> {
+        start_charon(&self.guest, &self.cli("ipsec swanctl-config")?)
+    }
+
     pub(crate) fn wait_ready(&self) -> Result<()> {
         retry(|| self.json("status")).map(drop)
     }

@@ -48,7 +48,7 @@ pub(crate) fn with_pfs(image: &Image) -> Result<()> {
 /// rekeys.
 pub(crate) fn libreswan_clients(image: &Image) -> Result<()> {
     with_node(image, |lab, node| {
-        fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
+        node.start_charon()?;
         for (user, ikev2) in [("ada", "no"), ("bob", "yes")] {
             // In IKEv2, Libreswan rejects the traffic selectors of transport mode behind a NAT (RFC 7296 §2.23.1).
             let guest =
@@ -118,7 +118,7 @@ fn strongswan_clients(
     node: &Node,
     proposals: [IkeAndEspProposals; 2],
 ) -> Result<[Guest; 2]> {
-    fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
+    node.start_charon()?;
     let guests = [boot_behind_nat(lab, image, 2)?, boot_behind_nat(lab, image, 3)?];
     let (mut clients, mut addresses) = (Vec::new(), Vec::new());
     for ((guest, proposals), user) in guests.iter().zip(proposals).zip(["ada", "bob"]) {

@@ -42,7 +42,7 @@ fn run_scenario(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
     let guests =
         [boot_behind_nat(lab, image, 2)?, boot_behind_nat(lab, image, 3)?, fixture::boot(lab, image)?];
     node.expect("status", "no IKE daemon listens")?;
-    fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
+    node.start_charon()?;
 
     // This client dials before it has an SA, and connects with a later retransmission.
     let eve = dial(&guests[2], "eve")?;
@@ -88,7 +88,7 @@ fn crash_charon(node: &Node, clients: &[Guest; 3], ping_all: impl Fn() -> Result
         1
     ))?;
     fixture::crash_charon(&node.guest)?;
-    fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
+    node.start_charon()?;
     ping_all()?;
     // Add a stale policy, as a client with another L2TP port would leave. The kernel's timestamps are in
     // seconds.
@@ -123,7 +123,7 @@ fn lose_charon(node: &Node, clients: &[Guest]) -> Result<()> {
     fixture::crash_charon(&node.guest)?;
     node.guest.check("ip xfrm state flush; ip xfrm policy deleteall action allow")?;
     node.expect("status", "3 tunnels, 3 without an SA or route")?;
-    fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
+    node.start_charon()?;
     for guest in clients {
         guest.check("swanctl --terminate --force --ike l2tp")?;
         initiate(guest)?;

@@ -138,6 +138,17 @@ impl<'a> Node<'a> {
 }
 
 impl<'a> KeeperFixture<'a> {
+    /// Runs `scenario` on a standalone node in a new topology.
+    pub(crate) fn run_standalone(
+        program: &Path,
+        settings: Settings,
+        count: u32,
+        scenario: impl FnOnce(&mut KeeperFixture<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let bed = build_topology()?;
+        KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, count, scenario)
+    }
+
     /// Connects `count` subscribers and runs `scenario`. Errors include the end of the node's log.
     pub(crate) fn run_scenario(
         node: Node<'a>,

@@ -11,7 +11,7 @@ use holdfast_lab::node_config::Settings;
 use holdfast_lab::radclient;
 
 use super::FEW_SESSIONS;
-use super::fixture::{KeeperFixture, Node, build_topology, settings};
+use super::fixture::{KeeperFixture, Node, settings};
 
 const COA: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 3799);
 /// Number of subscribers that get new rate limits. The limits are far above their traffic.
@@ -19,13 +19,12 @@ const CHANGED: usize = 10;
 const RATES: [u64; 2] = [1_000_000_000, 2_000_000_000];
 
 pub(crate) fn under_load(program: &Path) -> Result<()> {
-    let bed = build_topology()?;
     let sections = format!(
         "[history]\ntrace_packets = true\n[coa]\nlisten = [\"{COA}\"]\n[[coa_client]]\naddress = \"{}\"\nsecret = \"{SECRET}\"\n",
         COA.ip()
     );
     let settings = Settings { sections, ..settings() };
-    KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, FEW_SESSIONS, |fixture| {
+    KeeperFixture::run_standalone(program, settings, FEW_SESSIONS, |fixture| {
         let some = fixture.stream.subscribers.iter().take(CHANGED);
         let addresses: Vec<Ipv4Addr> = some.map(|one| one.address).collect();
         fixture.without_loss("new rate limits by CoA", |node| {

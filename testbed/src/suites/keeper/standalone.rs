@@ -28,8 +28,7 @@ const OTHER_POOL: &str = "172.20.0.0/24";
 
 /// Checks that kills, restarts and an upgrade to the binary `next` lose no packets.
 pub(crate) fn restarts(program: &Path, next: &Path, sessions: u32, seed: u64) -> Result<()> {
-    let bed = build_topology()?;
-    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, sessions, |fixture| {
+    KeeperFixture::run_standalone(program, settings(), sessions, |fixture| {
         let refusals = fixture.node.unreachables_sent()?;
         // Send some packets through the daemon. Their counts are not on disk yet, and must survive the kill
         // too.
@@ -139,44 +138,37 @@ fn expect_route(node: &Node<'_>, which: &str, present: bool) -> Result<()> {
 
 /// Checks that restarts withdraw only stale routes from the routing table that BIRD announces.
 pub(crate) fn routes_stay_announced(program: &Path) -> Result<()> {
-    let bed = build_topology()?;
     let sections = format!("[anycast]\naddresses = [\"{}\"]\n", SERVER.ip());
-    KeeperFixture::run_scenario(
-        Node::new(&bed, program, Settings { sections, ..settings() })?,
-        FEW_SESSIONS,
-        |fixture| {
-            expect_route(&fixture.node, &format!("{POOL} dev holdfast0 table 1701"), true)?;
-            let path = fixture.node.inner.directory().join("routes");
-            let failed = |source| Error::io(&path, source);
-            let file = fs::File::create(&path).map_err(failed)?;
-            let _monitor =
-                ProcessGroup::spawn(bed.server.command("ip").args(["monitor", "route"]).stdout(file))?;
-            fixture.without_loss("kill -9 behind an anycast address", |node| {
-                node.inner.kill().and_then(|()| node.start())
-            })?;
-            fixture.without_loss("a restart behind an anycast address", |node| {
-                node.inner.terminate()?;
-                bed.server
-                    .ip(&format!("route add {OTHER_POOL} dev holdfast0 proto 171 table 1701 metric 100"))?;
-                node.start()
-            })?;
-            let withdrawn = || -> Result<Vec<String>> {
-                let changes = fs::read_to_string(&path).map_err(failed)?;
-                let deleted =
-                    changes.lines().filter(|line| line.starts_with("Deleted") && line.contains("table 1701"));
-                Ok(deleted.map(str::to_owned).collect())
-            };
-            wait_for("stale routes to be withdrawn", || Ok(withdrawn()?.concat().contains(OTHER_POOL)))?;
-            let withdrawn = withdrawn()?;
-            expect_that(withdrawn.len() == 1, || withdrawn.join("\n"))
-        },
-    )
+    KeeperFixture::run_standalone(program, Settings { sections, ..settings() }, FEW_SESSIONS, |fixture| {
+        expect_route(&fixture.node, &format!("{POOL} dev holdfast0 table 1701"), true)?;
+        let (bed, path) = (fixture.node.bed, fixture.node.inner.directory().join("routes"));
+        let failed = |source| Error::io(&path, source);
+        let file = fs::File::create(&path).map_err(failed)?;
+        let _monitor = ProcessGroup::spawn(bed.server.command("ip").args(["monitor", "route"]).stdout(file))?;
+        fixture.without_loss("kill -9 behind an anycast address", |node| {
+            node.inner.kill().and_then(|()| node.start())
+        })?;
+        fixture.without_loss("a restart behind an anycast address", |node| {
+            node.inner.terminate()?;
+            bed.server
+                .ip(&format!("route add {OTHER_POOL} dev holdfast0 proto 171 table 1701 metric 100"))?;
+            node.start()
+        })?;
+        let withdrawn = || -> Result<Vec<String>> {
+            let changes = fs::read_to_string(&path).map_err(failed)?;
+            let deleted =
+                changes.lines().filter(|line| line.starts_with("Deleted") && line.contains("table 1701"));
+            Ok(deleted.map(str::to_owned).collect())
+        };
+        wait_for("stale routes to be withdrawn", || Ok(withdrawn()?.concat().contains(OTHER_POOL)))?;
+        let withdrawn = withdrawn()?;
+        expect_that(withdrawn.len() == 1, || withdrawn.join("\n"))
+    })
 }
 
 /// Checks that subscribers cannot reach a protected router while the daemon is down or starting.
 pub(crate) fn protection_survives_restart(program: &Path) -> Result<()> {
-    let bed = build_topology()?;
-    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, 1000, |fixture| {
+    KeeperFixture::run_standalone(program, settings(), 1000, |fixture| {
         fixture.under_load(
             |stream| stream.burst_to(SocketAddrV4::new(CORE, PORT + 1)),
             |node| {
@@ -197,24 +189,19 @@ pub(crate) fn protection_survives_restart(program: &Path) -> Result<()> {
 /// Checks that the keeper cleans up when the linger time expires, and that traffic forwarded without the
 /// daemon is still counted.
 pub(crate) fn linger_expires(program: &Path) -> Result<()> {
-    let (bed, tun_lines) = (build_topology()?, "linger = 2\n".to_owned());
-    KeeperFixture::run_scenario(
-        Node::new(&bed, program, Settings { tun_lines, ..settings() })?,
-        FEW_SESSIONS,
-        |fixture| {
-            fixture.node.inner.kill()?;
-            fixture.wait_for_silence("the lease")?;
-            fixture.node.wait_until_gone()?;
-            fixture.node.start()?;
-            fixture.expect_exact_counters()
-        },
-    )
+    let settings = Settings { tun_lines: "linger = 2\n".to_owned(), ..settings() };
+    KeeperFixture::run_standalone(program, settings, FEW_SESSIONS, |fixture| {
+        fixture.node.inner.kill()?;
+        fixture.wait_for_silence("the lease")?;
+        fixture.node.wait_until_gone()?;
+        fixture.node.start()?;
+        fixture.expect_exact_counters()
+    })
 }
 
 /// Checks that operator commands and incompatible configuration changes release the keeper's resources.
 pub(crate) fn resources_are_released(program: &Path) -> Result<()> {
-    let bed = build_topology()?;
-    KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, FEW_SESSIONS, |fixture| {
+    KeeperFixture::run_standalone(program, settings(), FEW_SESSIONS, |fixture| {
         let refused = fixture.node.command("keeper --end");
         expect_that(refused.is_err(), || "the keeper has released a running node".to_owned())?;
         fixture.without_loss("SIGTERM", |node| node.inner.terminate())?;
@@ -227,7 +214,7 @@ pub(crate) fn resources_are_released(program: &Path) -> Result<()> {
         fixture.node.start()?;
         fixture.wait_for_packets()?;
         fixture.node.inner.kill()?;
-        bed.server.ip("link del holdfast0")?;
+        fixture.node.bed.server.ip("link del holdfast0")?;
         fixture.node.start()?;
         wait_for("packets to go through a new TUN", || Ok(fixture.stream.round_to(SLOW_PATH_TARGET)))?;
         fixture.expect_exact_counters()?;

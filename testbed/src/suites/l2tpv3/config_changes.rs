@@ -1,7 +1,6 @@
 //! Tests a signalled Ethernet pseudowire through configuration reloads, loss of the peer's state, and a small
 //! path MTU.
 
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use holdfast_lab::ethernet::{VlanPort, cable, expect_state, frame};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 
-use super::topology::{LAC, NamespacePair, SECRET};
+use super::topology::{LAC, NamespacePair, SECRET, restart_without_data, with_logs};
 
 const WIRE: &str = "[[pseudowire]]\nname = 'w'\nlac = 'any'\ntrunk = 'trunk'\nvlan = 7\n";
 
@@ -40,10 +39,7 @@ pub(crate) fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<
     let far = bed.start(1, settings(String::new(), "100.121.0.0/16"))?;
     let nodes = [bed.start(0, settings(site + WIRE, "100.120.0.0/16"))?, far];
     let mut lab = ConfigChangeLab { bed, lan, nodes };
-    let result = lab.run_scenario();
-    result.map_err(|error| {
-        Error::unmet(format!("{error}\n{}\n{}", lab.nodes[0].daemon.tail(), lab.nodes[1].daemon.tail()))
-    })
+    lab.run_scenario().map_err(|error| with_logs(error, &lab.nodes))
 }
 
 impl ConfigChangeLab {
@@ -54,10 +50,10 @@ impl ConfigChangeLab {
         // The existing site-to-site tunnel does not accept pseudowires, so the far node must open another
         // tunnel.
         let dial = format!("{WIRE}signalling = 'dial'\npeer = '{}'\n", self.bed.ends[0]);
-        self.reload(1, |text| text.replace(LAC, &format!("{LAC}\npath_mtu = 1400")) + &dial)?;
+        self.nodes[1].reload(|text| text.replace(LAC, &format!("{LAC}\npath_mtu = 1400")) + &dial)?;
         self.expect_full_frames()?;
 
-        self.reload(1, |text| text + "transport = 'ip'\n")?;
+        self.nodes[1].reload(|text| text + "transport = 'ip'\n")?;
         retry(|| {
             let tunnels: Vec<TunnelInfo> = self.run_json(1, "tunnels")?;
             let id = self.run_json::<Vec<EthernetInfo>>(1, "pseudowires")?[0].tunnel_id;
@@ -69,10 +65,8 @@ impl ConfigChangeLab {
         self.expect_full_frames()?;
 
         // The session that is replaced must not count against the limit.
-        self.reload(0, |text| text.replace(LAC, &format!("{LAC}\nmax_sessions = 1")))?;
-        self.nodes[1].daemon.kill().map_err(Error::unmet)?;
-        fs::remove_dir_all(self.nodes[1].data_dir()).map_err(Error::unmet)?;
-        self.nodes[1].daemon.start().map_err(Error::unmet)?;
+        self.nodes[0].reload(|text| text.replace(LAC, &format!("{LAC}\nmax_sessions = 1")))?;
+        restart_without_data(&mut self.nodes[1])?;
         self.expect_full_frames()?;
 
         if self.bed.ends[0].is_ipv6() {
@@ -80,7 +74,7 @@ impl ConfigChangeLab {
         }
         // There is no IPsec here, so the pseudowire must stop. Routed IPsec exists only for IPv4 peers.
         let routed = format!("{LAC}\naddresses = ['{}']\nipsec = 'routed'", self.bed.ends[0]);
-        self.reload(1, |text| text.replace(LAC, &routed))?;
+        self.nodes[1].reload(|text| text.replace(LAC, &routed))?;
         retry(|| {
             expect_state(&self.run_json::<Vec<_>>(1, "pseudowires")?, "w", Some("no control connection"))
         })
@@ -101,9 +95,5 @@ impl ConfigChangeLab {
 
     fn run_json<T: serde::de::DeserializeOwned>(&self, end: usize, command: &str) -> Result<T> {
         serde_json::from_str(&self.nodes[end].ask(&[command, "--json"])?).map_err(Error::unmet)
-    }
-
-    fn reload(&self, end: usize, change: impl FnOnce(String) -> String) -> Result<()> {
-        self.nodes[end].reload(change)
     }
 }

@@ -1,6 +1,5 @@
 //! Signalled Ethernet pseudowires between two nodes, beside PPP. Each node's trunk leads to the namespace `lan`.
 
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use holdfast_lab::freeradius::{self, FreeRadius};
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
-use super::topology::{LAC, NamespacePair, SECRET, restart};
+use super::topology::{LAC, NamespacePair, SECRET, restart, restart_without_data, with_logs};
 
 const HOSTS: [Mac; 2] = [[2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2]];
 
@@ -73,10 +72,7 @@ pub(crate) fn between_two_nodes(program: &Path) -> Result<()> {
     let far = bed.start(1, far)?;
     let near = bed.start(0, Settings { pool: "100.120.0.0/16", ..near })?;
     let mut lab = EthernetLab { _namespaces: bed, lan, nodes: [near, far], radius };
-    let result = lab.run_scenario();
-    result.map_err(|error| {
-        Error::unmet(format!("{error}\n{}\n{}", lab.nodes[0].daemon.tail(), lab.nodes[1].daemon.tail()))
-    })
+    lab.run_scenario().map_err(|error| with_logs(error, &lab.nodes))
 }
 
 impl EthernetLab {
@@ -140,9 +136,7 @@ impl EthernetLab {
     /// V-32: the dialling node loses its data, and its new sessions replace the old ones.
     fn replace_by_a_new_peer(&mut self) -> Result<()> {
         let before = self.sessions()?;
-        self.nodes[0].daemon.kill().map_err(Error::unmet)?;
-        fs::remove_dir_all(self.nodes[0].data_dir()).map_err(Error::unmet)?;
-        self.nodes[0].daemon.start().map_err(Error::unmet)?;
+        restart_without_data(&mut self.nodes[0])?;
         self.expect_all_carry()?;
         retry(|| {
             let (after, listed) = (self.sessions()?, self.nodes[1].ask(&["sessions"])?);

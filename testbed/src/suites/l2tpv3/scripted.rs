@@ -151,9 +151,7 @@ pub(crate) fn across_a_restart(program: &Path) -> Result<()> {
 
     peer.report_circuit(&node, 0)?;
     // Rename the `[[lac]]` profile. The restored tunnel must still find its secret.
-    let file = node.config_file();
-    let renamed = std::fs::read_to_string(&file).map_err(Error::unmet)?.replace("\"any\"", "\"renamed\"");
-    std::fs::write(file, renamed).map_err(Error::unmet)?;
+    node.edit_configuration(|text| text.replace("\"any\"", "\"renamed\""))?;
     restart(&mut node)?;
     peer.wait_for_circuit(&node, false)?;
     retry(|| {

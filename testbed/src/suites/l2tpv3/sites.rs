@@ -1,6 +1,5 @@
 //! Tests L2TPv3 site-to-site tunnels between two nodes.
 
-use std::fs;
 use std::path::Path;
 
 use holdfast_host::command::run;
@@ -10,7 +9,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
-use super::topology::{LAC, NamespacePair, SECRET, printed};
+use super::topology::{LAC, NamespacePair, SECRET, printed, with_logs};
 
 /// The settings of each `[[site]]`, and the transport and digest that `holdfast tunnels` shows for it.
 const SITES: [(&str, &str); 6] = [
@@ -52,10 +51,7 @@ pub(crate) fn between_two_nodes(program: &Path, is_ipv6: bool) -> Result<()> {
     let far = bed.start(1, Settings { lac: LAC, sections: users, ..common.clone() })?;
     let near = bed.start(0, Settings { pool: "100.120.0.0/16", sections: sites, ..common })?;
     let mut nodes = [near, far];
-    let result = run_scenario(&bed, &mut nodes);
-    result.map_err(|error| {
-        Error::unmet(format!("{error}\n{}\n{}", nodes[0].daemon.tail(), nodes[1].daemon.tail()))
-    })
+    run_scenario(&bed, &mut nodes).map_err(|error| with_logs(error, &nodes))
 }
 
 fn run_scenario(bed: &NamespacePair, nodes: &mut [NodeUnderTest; 2]) -> Result<()> {
@@ -75,10 +71,7 @@ fn run_scenario(bed: &NamespacePair, nodes: &mut [NodeUnderTest; 2]) -> Result<(
     let both = format!("secret = \"another\"\nprevious_{old}");
     for (from, to) in [(&old, both.as_str()), (&both, "secret = \"another\"")] {
         for node in nodes.iter() {
-            let file = node.config_file();
-            let text = fs::read_to_string(&file).map_err(Error::unmet)?;
-            fs::write(file, text.replace(from, to)).map_err(Error::unmet)?;
-            node.ask(&["reload"])?;
+            node.reload(|text| text.replace(from, to))?;
             expect_accepted_messages(nodes)?;
         }
     }

@@ -69,3 +69,15 @@ pub(crate) fn printed(mut command: Command) -> Result<String> {
 pub(super) fn restart(node: &mut NodeUnderTest) -> Result<()> {
     node.daemon.kill().and_then(|()| node.daemon.start()).map_err(Error::unmet)
 }
+
+/// Kills the node, and starts it again without its data.
+pub(super) fn restart_without_data(node: &mut NodeUnderTest) -> Result<()> {
+    node.daemon.kill().map_err(Error::unmet)?;
+    std::fs::remove_dir_all(node.data_dir()).map_err(Error::unmet)?;
+    node.daemon.start().map_err(Error::unmet)
+}
+
+/// Adds the end of both nodes' logs to an error.
+pub(super) fn with_logs(error: Error, [near, far]: &[NodeUnderTest; 2]) -> Error {
+    Error::unmet(format!("{error}\n{}\n{}", near.daemon.tail(), far.daemon.tail()))
+}

@@ -17,6 +17,7 @@ use nix::sys::signal::Signal;
 use super::fixture::{RadiusFixture, server};
 use super::mock_server::{Request, Server};
 use super::{Test, mock_server as scripted};
+use crate::bench::ping_every;
 
 pub(super) const TESTS: &[Test] = &[
     Test {
@@ -79,8 +80,7 @@ pub(super) fn octets_of(record: &AccountingRecord, direction: &str) -> Result<u6
 /// Sends at least 100 pings, waits for all replies, and returns the number of pings.
 pub(super) fn ping(simulator: &mut Simulator) -> Result<u64> {
     let set = |simulator: &mut Simulator, interval_ms| {
-        let command = Command::Ping { interval_ms, host: None, fast_sessions: 0, fast_interval_us: 0 };
-        simulator.request(&command).map(drop).map_err(Error::unmet)
+        simulator.request(&ping_every(interval_ms, None)).map_err(Error::unmet)
     };
     set(simulator, 10)?;
     let some = simulator.wait_until("answers", TIMEOUT, |report| report.pings_answered >= 100);
@@ -126,7 +126,7 @@ fn first_interim(name: &str) -> Duration {
 
 fn records_match_traffic(program: &Path) -> Result<()> {
     let radius = FreeRadius::start(USERS)?;
-    let mut fixture = RadiusFixture::open(program, &server(radius.auth_port, radius.acct_port, SECRET, ""))?;
+    let mut fixture = RadiusFixture::for_freeradius(program, &radius, "")?;
     let (mut bob, _) = fixture.expect_up("bob")?;
     let start = wait_for_record(&radius, "Start")?;
     let began = Instant::now();
@@ -169,12 +169,12 @@ fn records_match_traffic(program: &Path) -> Result<()> {
 /// Checks that Acct-Session-Time equals the time from Start to Stop, although the daemon was down for most of
 /// it.
 fn session_time_includes_downtime(program: &Path) -> Result<()> {
-    let radius = Server::start(Box::new(|request: &Request| {
+    let radius = Server::start(|request: &Request| {
         let code = Packet::parse(&request.octets).expect("a verified request").code();
         let answer =
             if code == Code::ACCESS_REQUEST { Code::ACCESS_ACCEPT } else { Code::ACCOUNTING_RESPONSE };
         vec![request.reply(answer, |_| {})]
-    }))?;
+    })?;
     let mut fixture = RadiusFixture::open(program, &server(radius.port, radius.port, scripted::SECRET, ""))?;
     let (mut ada, _) = fixture.expect_up("ada")?;
     fixture.node.daemon.kill().map_err(Error::unmet)?;

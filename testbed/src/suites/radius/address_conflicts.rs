@@ -45,7 +45,7 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
             }
         })]
     };
-    let radius = Server::start(Box::new(script))?;
+    let radius = Server::start(script)?;
     let fixture =
         RadiusFixture::open_for_faults(program, "100.64.0.0/27", &server(radius.port, 0, SECRET, ""))?;
     let mut simulator = fixture.subscribers(ALL, "%", "secret", AllowedAuthMethods::Pap)?;

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use holdfast_host::{Error, Result};
-use holdfast_lab::freeradius::{FreeRadius, SECRET};
+use holdfast_lab::freeradius::FreeRadius;
 use serde_json::{Value, json};
 
 use super::Test;
-use super::fixture::{RadiusFixture, server};
+use super::fixture::RadiusFixture;
 
 pub(super) const TESTS: &[Test] = &[
     Test { name: "freeradius: attributes are applied, rejected or reported", run: logins },
@@ -44,8 +44,7 @@ rules = ["permit both ip from any to 192.0.2.80"]
 
 fn open(program: &Path) -> Result<(FreeRadius, RadiusFixture)> {
     let radius = FreeRadius::start(USERS)?;
-    let fixture =
-        RadiusFixture::open(program, &(server(radius.auth_port, radius.acct_port, SECRET, "") + SECTIONS))?;
+    let fixture = RadiusFixture::for_freeradius(program, &radius, SECTIONS)?;
     Ok((radius, fixture))
 }
 

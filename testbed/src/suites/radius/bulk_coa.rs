@@ -17,7 +17,7 @@ use holdfast_lab::load_generator::{
 use holdfast_lab::{freeradius, radclient};
 
 use super::Test;
-use super::fixture::{RadiusFixture, dial, server};
+use super::fixture::{RadiusFixture, coa_sections, dial, server};
 use super::mock_server::{Request, SECRET, Server};
 use crate::bench::CpuTime;
 use crate::suites::cargo::run_captured;
@@ -50,13 +50,10 @@ const NEWCOMERS: u32 = 10_000;
 
 fn new_rates(program: &Path, subscribers: u32) -> Result<()> {
     let accept = |request: &Request| vec![request.reply(Code::ACCESS_ACCEPT, |_| {})];
-    let radius = Server::start(Box::new(accept))?;
+    let radius = Server::start(accept)?;
     let port = unused_port().map_err(|error| Error::io("port", error))?;
     let target = SocketAddr::from(([127, 0, 0, 1], port));
-    let coa = format!(
-        "[coa]\nlisten = [\"{target}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
-    );
-    let sections = server(radius.port, 0, SECRET, "") + &coa;
+    let sections = server(radius.port, 0, SECRET, "") + &coa_sections(port, SECRET);
     let fixture = RadiusFixture::open_with_pool(program, "100.64.0.0/10", &sections)?;
     let mut lines = connect_subscribers(&fixture, subscribers)?;
     let (mut neighbour, _) = fixture.expect_up("neighbour")?;
@@ -69,7 +66,7 @@ fn new_rates(program: &Path, subscribers: u32) -> Result<()> {
 /// Has `radclient` send one CoA-Request per subscriber from a file, and checks that all are acknowledged.
 fn send_coa_requests(fixture: &RadiusFixture, target: SocketAddr, subscribers: u32) -> Result<()> {
     let file = fixture.node.directory().join("orders");
-    let requests = build_coa_requests(&sessions(fixture)?)?.join("\n\n");
+    let requests = build_coa_requests(&fixture.node.sessions()?)?.join("\n\n");
     fs::write(&file, requests).map_err(|error| Error::io("orders", error))?;
     let mut radclient = freeradius::radclient(None)?;
     radclient.args(["-s", "-t", "3", "-r", "4", "-p", CONCURRENT_REQUESTS, "-f"]);
@@ -104,7 +101,7 @@ fn check_rates(fixture: &RadiusFixture) -> Result<()> {
         let rates = (session.rate_up_bits_per_second, session.rate_down_bits_per_second);
         rates == rate_down(&session.user).map_or((0, 0), |down| (RATE_UP, down))
     };
-    let sessions = sessions(fixture)?;
+    let sessions = fixture.node.sessions()?;
     let wrong = sessions.iter().find(|session| !has_own_rate(session));
     fixture.expect(wrong.is_none(), || format!("wrong rate limits: {wrong:?}"))
 }
@@ -157,10 +154,6 @@ fn connect_subscribers(fixture: &RadiusFixture, subscribers: u32) -> Result<Simu
     });
     up.map_err(Error::unmet)?;
     Ok(lines)
-}
-
-fn sessions(fixture: &RadiusFixture) -> Result<Vec<SessionInfo>> {
-    fixture.node.sessions()
 }
 
 /// Returns the unique downstream rate of a `lineN` user in bit/s, or `None` for other users.

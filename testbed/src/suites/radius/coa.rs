@@ -15,7 +15,7 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_lab::radclient;
 
 use super::Test;
-use super::fixture::{RadiusFixture, server};
+use super::fixture::{RadiusFixture, coa_sections};
 
 pub(super) const TESTS: &[Test] = &[
     Test { name: "radclient: CoA, refused requests and Disconnect", run: radclient_requests },
@@ -35,11 +35,7 @@ fn radclient_requests(program: &Path) -> Result<()> {
     let radius = FreeRadius::start(USERS)?;
     let port = unused_port().map_err(|error| Error::io("port", error))?;
     let target = SocketAddr::from(([127, 0, 0, 1], port));
-    let coa = format!(
-        "[coa]\nlisten = [\"127.0.0.1:{port}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
-    );
-    let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + &coa;
-    let fixture = RadiusFixture::open(program, &sections)?;
+    let fixture = RadiusFixture::for_freeradius(program, &radius, &coa_sections(port, SECRET))?;
     let (_ada, _) = fixture.expect_up("ada")?;
     let change = "Session-Timeout=3600,WISPr-Bandwidth-Max-Down=2000000,Class=0x73696c766572";
     for (kind, attributes, secret, expected) in [
@@ -112,11 +108,7 @@ fn freeradius_originate_coa(program: &Path) -> Result<()> {
         let port = unused_port().map_err(|error| Error::io("port", error))?;
         let lines = lines.replace("{ ", "{\n").replace(" }", "\n}");
         let radius = FreeRadius::start_with_disconnect(USERS, port, &lines)?;
-        let coa = format!(
-            "[coa]\nlisten = [\"127.0.0.1:{port}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
-        );
-        let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + &coa;
-        let fixture = RadiusFixture::open(program, &sections)?;
+        let fixture = RadiusFixture::for_freeradius(program, &radius, &coa_sections(port, SECRET))?;
         // The Disconnect-Request may end the session before the client regards it as up, so ask the node.
         let (_ada, _) = fixture.dial("ada", "secret", AllowedAuthMethods::Pap)?;
         fixture.expect_logged(&["subscriber online", "user=ada"])?;

@@ -7,6 +7,7 @@ use holdfast_api::StatusReport;
 use holdfast_host::{Error, Result, wait};
 use holdfast_lab::daemon::Daemon;
 use holdfast_lab::error::expect_that;
+use holdfast_lab::freeradius::{FreeRadius, SECRET};
 use holdfast_lab::load_generator::{
     AllowedAuthMethods, LoadGeneratorConfig, SessionReport, SessionState, Simulator,
 };
@@ -29,7 +30,19 @@ pub(super) fn server(auth_port: u16, acct_port: u16, secret: &str, more: &str) -
     )
 }
 
+/// Returns the sections for CoA requests from loopback.
+pub(super) fn coa_sections(port: u16, secret: &str) -> String {
+    format!(
+        "[coa]\nlisten = [\"127.0.0.1:{port}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{secret}\"\n"
+    )
+}
+
 impl RadiusFixture {
+    /// Starts a node that uses this FreeRADIUS. `more` follows its `[[radius]]` section.
+    pub(super) fn for_freeradius(program: &Path, radius: &FreeRadius, more: &str) -> Result<Self> {
+        Self::open(program, &(server(radius.auth_port, radius.acct_port, SECRET, "") + more))
+    }
+
     /// Starts a node with `sections` appended to its configuration.
     pub(super) fn open(program: &Path, sections: &str) -> Result<Self> {
         Self::open_with_pool(program, "100.64.0.0/24", sections)
@@ -42,13 +55,8 @@ impl RadiusFixture {
 
     /// Like [`Self::open_with_pool`], with fault injection enabled.
     pub(super) fn open_for_faults(program: &Path, pool: &'static str, sections: &str) -> Result<Self> {
-        Self::start(
-            program,
-            Settings { pool, sections: sections.to_owned(), ..Settings::default() },
-            |daemon| {
-                daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
-            },
-        )
+        let settings = Settings { pool, sections: sections.to_owned(), ..Settings::default() };
+        Self::start(program, settings, |daemon| daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1"))
     }
 
     pub(super) fn start(

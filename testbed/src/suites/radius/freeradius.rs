@@ -57,8 +57,7 @@ const ADD_MESSAGE_AUTHENTICATOR: &str = "update reply { Message-Authenticator :=
 
 fn open(program: &Path, more: &str) -> Result<(FreeRadius, RadiusFixture)> {
     let radius = FreeRadius::start(USERS)?;
-    let sections = server(radius.auth_port, radius.acct_port, SECRET, "") + GOLD + more;
-    let fixture = RadiusFixture::open(program, &sections)?;
+    let fixture = RadiusFixture::for_freeradius(program, &radius, &[GOLD, more].concat())?;
     Ok((radius, fixture))
 }
 
@@ -167,10 +166,8 @@ fn local_users(program: &Path) -> Result<()> {
 /// logins succeed with that setting.
 fn as_shipped(program: &Path) -> Result<()> {
     let radius = FreeRadius::start_as_shipped(USERS, "")?;
-    let sections = |radius: &FreeRadius| {
-        server(radius.auth_port, radius.acct_port, SECRET, "") + GOLD + "[aaa]\npatience = \"2s\"\n"
-    };
-    let fixture = RadiusFixture::open(program, &sections(&radius))?;
+    let sections = GOLD.to_owned() + "[aaa]\npatience = \"2s\"\n";
+    let fixture = RadiusFixture::for_freeradius(program, &radius, &sections)?;
     if DebianRelease::host() == DebianRelease::DEBIAN_12 {
         fixture.expect_refused("ada", "unavailable")?;
         fixture.expect_logged(&["Message-Authenticator", ADD_MESSAGE_AUTHENTICATOR, "post-auth"])?;
@@ -181,7 +178,7 @@ fn as_shipped(program: &Path) -> Result<()> {
     drop((fixture, radius));
     let lines = ADD_MESSAGE_AUTHENTICATOR.replace("{ ", "{\n").replace(" }", "\n}");
     let radius = FreeRadius::start_as_shipped(USERS, &lines)?;
-    let fixture = RadiusFixture::open(program, &sections(&radius))?;
+    let fixture = RadiusFixture::for_freeradius(program, &radius, &sections)?;
     fixture.expect_up("ada").map(drop)
 }
 

@@ -24,12 +24,13 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{AccountingRecord, FreeRadius, SECRET};
 use holdfast_lab::l2tpns::L2tpns;
 use holdfast_lab::load_generator::{
-    AllowedAuthMethods, Command as Order, LoadGeneratorConfig, SessionReport, SessionState, Simulator,
+    AllowedAuthMethods, LoadGeneratorConfig, SessionReport, SessionState, Simulator,
 };
 use holdfast_lab::namespace::Namespace;
 use holdfast_lab::topology::Veth;
 
 use super::Test;
+use crate::bench::ping_every;
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "freeradius: migrate LACs from l2tpns to Holdfast one at a time, and back",
@@ -252,12 +253,7 @@ impl MigrationTopology {
     /// address.
     fn expect_reached(&self, lac: &mut Simulator, lns: &Namespace) -> Result<()> {
         self.update_core_routes(lns)?;
-        let ping = |interval_ms| Order::Ping {
-            interval_ms,
-            host: Some(SERVER),
-            fast_sessions: 0,
-            fast_interval_us: 0,
-        };
+        let ping = |interval_ms| ping_every(interval_ms, Some(SERVER));
         lac.request(&ping(100)).map_err(Error::unmet)?;
         let answered = lac.wait_until("answers from the core", TIMEOUT, |report| {
             report.pings_answered >= 3 * u64::from(SUBSCRIBERS_PER_LAC)

@@ -32,13 +32,13 @@ const REDIAL: Duration = Duration::from_millis(500);
 fn after_an_outage(program: &Path) -> Result<()> {
     let answers = Arc::new(AtomicU32::new(0));
     let counted = answers.clone();
-    let radius = Server::start(Box::new(move |request: &Request| {
+    let radius = Server::start(move |request: &Request| {
         if request.repeats > 0 {
             return Vec::new();
         }
         counted.fetch_add(1, Ordering::Relaxed);
         vec![request.reply(Code::ACCESS_ACCEPT, |_| {}).after(BETWEEN_ANSWERS)]
-    }))?;
+    })?;
     let sections = server(radius.port, 0, SECRET, "") + LOGIN_TIMEOUT_CONFIG;
     let fixture = RadiusFixture::open_with_pool(program, "100.64.0.0/18", &sections)?;
     let mut lines = fixture.subscribers(LINES, "line%", "secret", AllowedAuthMethods::Pap)?;

@@ -1,11 +1,9 @@
 //! A mock RADIUS server whose replies each test scripts.
 
 use std::collections::HashMap;
-use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use holdfast_aaa::radius::{Builder, Code, Packet, verify_request};
@@ -13,14 +11,13 @@ use holdfast_host::{Error, Result};
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::RcvBufForce;
 
+use crate::bench::BackgroundThreads;
+
 pub(super) const SECRET: &str = "scripted";
 /// Read timeout, which bounds the time to stop the server.
 const TICK: Duration = Duration::from_millis(50);
 /// In bytes. Enough for thousands of requests.
 const RECEIVE_BUFFER: usize = 8 << 20;
-
-/// Computes the replies to a request.
-pub(super) type ReplyFn = Box<dyn FnMut(&Request) -> Vec<Reply> + Send>;
 
 /// A received request.
 pub(super) struct Request {
@@ -38,8 +35,7 @@ pub(super) struct Reply {
 
 /// A running server; it ends when dropped.
 pub(super) struct Server {
-    stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
+    _thread: BackgroundThreads,
     pub(super) port: u16,
     requests: Arc<Mutex<Vec<Vec<u8>>>>,
 }
@@ -84,24 +80,25 @@ impl Reply {
 }
 
 impl Server {
-    /// Starts a server on an unused port.
-    pub(super) fn start(script: ReplyFn) -> Result<Self> {
+    /// Starts a server on an unused port. `script` computes the replies to a request.
+    pub(super) fn start(script: impl FnMut(&Request) -> Vec<Reply> + Send + 'static) -> Result<Self> {
         Self::start_on(0, script)
     }
 
-    pub(super) fn start_on(port: u16, script: ReplyFn) -> Result<Self> {
+    pub(super) fn start_on(
+        port: u16,
+        script: impl FnMut(&Request) -> Vec<Reply> + Send + 'static,
+    ) -> Result<Self> {
         let io = |source| Error::io("scripted RADIUS server", source);
         let socket = UdpSocket::bind(("127.0.0.1", port)).map_err(io)?;
         socket.set_read_timeout(Some(TICK)).map_err(io)?;
         // Drop no requests: a real server reads its socket promptly, even if it is slow to reply.
         setsockopt(&socket, RcvBufForce, &RECEIVE_BUFFER).map_err(|error| io(error.into()))?;
         let port = socket.local_addr().map_err(io)?.port();
-        let (stop, requests) = (Arc::new(AtomicBool::new(false)), Arc::default());
-        let thread = {
-            let (stop, requests) = (stop.clone(), Arc::clone(&requests));
-            std::thread::spawn(move || serve(&socket, script, &stop, &requests))
-        };
-        Ok(Self { stop, thread: Some(thread), port, requests })
+        let (mut thread, requests) = (BackgroundThreads::default(), Arc::default());
+        let received = Arc::clone(&requests);
+        thread.spawn(move |stop| serve(&socket, script, stop, &received));
+        Ok(Self { _thread: thread, port, requests })
     }
 
     /// Returns all valid requests received so far.
@@ -110,16 +107,12 @@ impl Server {
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
-    }
-}
-
-fn serve(socket: &UdpSocket, mut script: ReplyFn, stop: &AtomicBool, requests: &Mutex<Vec<Vec<u8>>>) {
+fn serve(
+    socket: &UdpSocket,
+    mut script: impl FnMut(&Request) -> Vec<Reply>,
+    stop: &AtomicBool,
+    requests: &Mutex<Vec<Vec<u8>>>,
+) {
     let mut buffer = [0; 4096];
     let mut seen: HashMap<Vec<u8>, usize> = HashMap::new();
     while !stop.load(Ordering::Relaxed) {
@@ -138,11 +131,7 @@ fn serve(socket: &UdpSocket, mut script: ReplyFn, stop: &AtomicBool, requests: &
         let request = Request { user: user.unwrap_or_default(), octets: octets.clone(), repeats };
         for reply in script(&request) {
             std::thread::sleep(reply.after);
-            let _: io::Result<usize> = send(socket, &reply.octets, from);
+            let _ = socket.send_to(&reply.octets, from);
         }
     }
-}
-
-fn send(socket: &UdpSocket, octets: &[u8], to: SocketAddr) -> io::Result<usize> {
-    socket.send_to(octets, to)
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use holdfast_host::wait;
 use holdfast_host::{Error, Result};
-use holdfast_lab::freeradius::{FreeRadius, SECRET};
-use holdfast_lab::load_generator::Command;
+use holdfast_lab::freeradius::FreeRadius;
 
 use super::Test;
 use super::accounting::{PING_OCTETS, hang_up, octets_of, ping, wait_for_record};
-use super::fixture::{RadiusFixture, server};
+use super::fixture::RadiusFixture;
+use crate::bench::ping_every;
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "freeradius: a quota from sqlcounter ends the session, and the next login gets the rest",
@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 fn prepaid_volume(program: &Path) -> Result<()> {
     let user = |name, bytes| format!("{name} Cleartext-Password := \"secret\", Max-Volume := {bytes}\n\n");
     let radius = FreeRadius::start_with_sqlcounter(&(user("q-small", SMALL) + &user("q-large", LARGE)))?;
-    let fixture = RadiusFixture::open(program, &server(radius.auth_port, radius.acct_port, SECRET, ""))?;
+    let fixture = RadiusFixture::for_freeradius(program, &radius, "")?;
     use_up(&fixture, &radius)?;
     wait_for_accounting(&fixture, 1)?;
     fixture.expect_refused("q-small", "maximum")?;
@@ -40,8 +40,7 @@ fn prepaid_volume(program: &Path) -> Result<()> {
 
 fn use_up(fixture: &RadiusFixture, radius: &FreeRadius) -> Result<()> {
     let (mut line, _) = fixture.expect_up("q-small")?;
-    let pings = Command::Ping { interval_ms: 10, host: None, fast_sessions: 0, fast_interval_us: 0 };
-    line.request(&pings).map_err(Error::unmet)?;
+    line.request(&ping_every(10, None)).map_err(Error::unmet)?;
     let stop = wait_for_record(radius, "Stop")?;
     let delivered = 2 * PING_OCTETS * line.report().map_err(Error::unmet)?.pings_answered;
     let billed = octets_of(&stop, "Input")? + octets_of(&stop, "Output")?;

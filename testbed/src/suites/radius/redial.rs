@@ -24,7 +24,7 @@ const STOP: u32 = 2;
 /// Starts a server that rejects users with a Start record but no Stop.
 fn single_session_server() -> Result<Server> {
     let mut online = BTreeSet::new();
-    Server::start(Box::new(move |request: &Request| vec![answer(&mut online, request)]))
+    Server::start(move |request: &Request| vec![answer(&mut online, request)])
 }
 
 fn answer(online: &mut BTreeSet<String>, request: &Request) -> Reply {

@@ -44,21 +44,19 @@ fn accept(request: &Request) -> Reply {
 }
 
 fn forgeries(program: &Path) -> Result<()> {
-    let script = Box::new(|request: &Request| match request.user.as_str() {
-        "secret" => vec![request.signed(Code::ACCESS_ACCEPT, "another", |builder| {
-            builder.message_authenticator();
-        })],
+    let script = |request: &Request| match request.user.as_str() {
+        "secret" => vec![
+            request.signed(Code::ACCESS_ACCEPT, "another", |builder| _ = builder.message_authenticator()),
+        ],
         "wait" if request.repeats == 0 => {
             let forged = request.signed(Code::ACCESS_ACCEPT, "another", |_| {});
             vec![
                 forged,
-                request.reply(Code::ACCESS_REJECT, |builder| {
-                    builder.text(18, "the true answer");
-                }),
+                request.reply(Code::ACCESS_REJECT, |builder| _ = builder.text(18, "the true answer")),
             ]
         }
         _ => Vec::new(),
-    });
+    };
     let radius = Server::start(script)?;
     let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     fixture.expect_refused("secret", UNAVAILABLE)?;
@@ -69,15 +67,13 @@ fn forgeries(program: &Path) -> Result<()> {
 }
 
 fn unsigned(program: &Path) -> Result<()> {
-    let script = || {
-        Box::new(|request: &Request| match request.user.as_str() {
-            "proxied" => vec![request.reply(Code::ACCESS_ACCEPT, |builder| {
-                builder.octets(33, b"chosen by an attacker");
-            })],
-            _ => vec![request.signed(Code::ACCESS_ACCEPT, SECRET, |_| {})],
-        })
+    let script = |request: &Request| match request.user.as_str() {
+        "proxied" => vec![
+            request.reply(Code::ACCESS_ACCEPT, |builder| _ = builder.octets(33, b"chosen by an attacker")),
+        ],
+        _ => vec![request.signed(Code::ACCESS_ACCEPT, SECRET, |_| {})],
     };
-    let radius = Server::start(script())?;
+    let radius = Server::start(script)?;
     let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     fixture.expect_refused("plain", UNAVAILABLE)?;
     fixture.expect_logged(&["no Message-Authenticator"])?;
@@ -89,10 +85,10 @@ fn unsigned(program: &Path) -> Result<()> {
 }
 
 fn reject_after_accept(program: &Path) -> Result<()> {
-    let script = Box::new(|request: &Request| {
+    let script = |request: &Request| {
         let reject = request.reply(Code::ACCESS_REJECT, |_| {});
         vec![accept(request), reject.after(Duration::from_millis(1))]
-    });
+    };
     let radius = Server::start(script)?;
     let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     let (mut simulator, _) = fixture.expect_up("bob")?;
@@ -102,11 +98,9 @@ fn reject_after_accept(program: &Path) -> Result<()> {
 
 fn address_in_use(program: &Path) -> Result<()> {
     let address = Ipv4Addr::new(100, 64, 0, 9);
-    let script = Box::new(move |request: &Request| {
-        vec![request.reply(Code::ACCESS_ACCEPT, |builder| {
-            builder.ipv4(8, address);
-        })]
-    });
+    let script = move |request: &Request| {
+        vec![request.reply(Code::ACCESS_ACCEPT, |builder| _ = builder.ipv4(8, address))]
+    };
     let radius = Server::start(script)?;
     let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     let (mut first, session) = fixture.expect_up("bob")?;
@@ -121,14 +115,14 @@ fn address_in_use(program: &Path) -> Result<()> {
 }
 
 fn truncated(program: &Path) -> Result<()> {
-    let script = Box::new(|request: &Request| {
+    let script = |request: &Request| {
         let attributes: &[u8] = match request.user.as_str() {
             "zero" => &[8, 0, 100, 64],
             "one" => &[8, 1, 100, 64],
             _ => &[8, 6, 100, 64],
         };
         vec![Reply::with_attributes(request, Code::ACCESS_ACCEPT, attributes)]
-    });
+    };
     let radius = Server::start(script)?;
     let lax = one_server(radius.port, "require_message_authenticator = \"no\"\n") + SHORT_LOGIN_TIMEOUT;
     let fixture = RadiusFixture::open(program, &lax)?;
@@ -139,7 +133,7 @@ fn truncated(program: &Path) -> Result<()> {
 }
 
 fn invalid_attribute_values(program: &Path) -> Result<()> {
-    let script = Box::new(|request: &Request| {
+    let script = |request: &Request| {
         vec![request.reply(Code::ACCESS_ACCEPT, |builder| {
             match request.user.as_str() {
                 "rate" => builder.vendor(14122, 8, &[0, 0, 0, 9]),
@@ -149,7 +143,7 @@ fn invalid_attribute_values(program: &Path) -> Result<()> {
                 _ => builder,
             };
         })]
-    });
+    };
     let radius = Server::start(script)?;
     let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     for (user, attribute) in [("rate", "WISPr-Bandwidth-Max-Down"), ("timeout", "Session-Timeout")] {
@@ -167,7 +161,7 @@ fn invalid_attribute_values(program: &Path) -> Result<()> {
 
 fn first_dead(program: &Path) -> Result<()> {
     let closed_port = unused_port().map_err(|error| Error::io("port", error))?;
-    let radius = Server::start(Box::new(|request: &Request| vec![accept(request)]))?;
+    let radius = Server::start(|request: &Request| vec![accept(request)])?;
     let sections =
         server(closed_port, 0, SECRET, SHORT_TIMERS) + &server(radius.port, 0, SECRET, SHORT_TIMERS);
     let fixture = RadiusFixture::open(program, &sections)?;
@@ -188,7 +182,7 @@ fn both_dead_then_back(program: &Path) -> Result<()> {
     let mut simulator = fixture.subscribers(1, "bob", "secret", AllowedAuthMethods::Pap)?;
     let back = thread::spawn(move || {
         thread::sleep(Duration::from_secs(3));
-        let start = |port| Server::start_on(port, Box::new(|request: &Request| vec![accept(request)]));
+        let start = |port| Server::start_on(port, |request: &Request| vec![accept(request)]);
         Ok::<_, Error>((start(first)?, start(second)?))
     });
     let session = fixture::dial(&mut simulator)?;
@@ -211,10 +205,10 @@ fn no_server_answers(program: &Path) -> Result<()> {
 /// Checks that a slow server gets only copies of one Access-Request, although the subscriber repeats its
 /// login.
 fn slow(program: &Path) -> Result<()> {
-    let script = Box::new(|request: &Request| match request.repeats {
+    let script = |request: &Request| match request.repeats {
         0 => vec![accept(request).after(Duration::from_secs(5))],
         _ => Vec::new(),
-    });
+    };
     let radius = Server::start(script)?;
     let sections = server(radius.port, 0, SECRET, "timeout = \"1s\"\ntries = 4\n");
     let fixture = RadiusFixture::open(program, &sections)?;
@@ -230,12 +224,13 @@ fn killed_during_access_request(program: &Path) -> Result<()> {
     let answers = Arc::new(AtomicBool::new(false));
     let script = {
         let answers = answers.clone();
-        Box::new(move |request: &Request| match answers.load(Ordering::Relaxed) {
-            true => vec![request.reply(Code::ACCESS_ACCEPT, |builder| {
-                builder.ipv4(8, Ipv4Addr::new(100, 64, 0, 9));
-            })],
+        move |request: &Request| match answers.load(Ordering::Relaxed) {
+            true => vec![
+                request
+                    .reply(Code::ACCESS_ACCEPT, |builder| _ = builder.ipv4(8, Ipv4Addr::new(100, 64, 0, 9))),
+            ],
             false => Vec::new(),
-        })
+        }
     };
     let radius = Server::start(script)?;
     let mut fixture = RadiusFixture::open(program, &server(radius.port, 0, SECRET, ""))?;

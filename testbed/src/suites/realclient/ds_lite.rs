@@ -4,14 +4,14 @@
 use holdfast_host::Result;
 use holdfast_lab::capture::{Capture, retry};
 use holdfast_lab::dhcp6::{global_address, leased_address};
-use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
+use holdfast_lab::dialup::Xl2tpdClient;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
-use holdfast_lab::server::{PASSWORD, Server, Settings};
+use holdfast_lab::server::{Server, Settings};
 use holdfast_lab::{LNS_ADDRESS, Lab};
 
-use super::with_daemon_log;
+use super::{dialup, with_daemon_log};
 
 const AFTR: &str = "2001:db8:a::2";
 
@@ -87,9 +87,7 @@ pub(crate) fn carries_ipv4(_: &Image) -> Result<()> {
 }
 
 fn dial<'g>(guest: &'g Guest, server: &Server, user: &str) -> Result<Xl2tpdClient<'g>> {
-    let mut settings = DialupSettings::new(LNS_ADDRESS, user, PASSWORD);
-    settings.ppp_options.push("+ipv6".into());
-    let mut client = Xl2tpdClient::start(guest, &settings)?;
+    let mut client = Xl2tpdClient::start(guest, &dialup(user, &["+ipv6"]))?;
     client.dial()?;
     let (interface, _) = with_daemon_log(server, client.wait_ipv6_up())?;
     with_daemon_log(server, global_address(guest, &interface))?;

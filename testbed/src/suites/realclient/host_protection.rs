@@ -2,13 +2,10 @@
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::Duration;
 
-use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
@@ -16,7 +13,9 @@ use holdfast_lab::image::Image;
 use holdfast_lab::server::{Server, Settings};
 use holdfast_lab::{CORE_HOST_ADDRESS, LNS_CORE_ADDRESS, Lab};
 
+use super::traffic::ping_from;
 use super::{connect, subscriber, with_daemon_log};
+use crate::bench::BackgroundThreads;
 
 /// Port of an arbitrary host service, such as SSH.
 const SERVICE: u16 = 2222;
@@ -28,43 +27,25 @@ const BANNER: &str = "at your service";
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 
-/// TCP services of the host on which the LNS runs; they end when this is dropped.
-struct HostTcpServices {
-    over: Arc<AtomicBool>,
-    threads: Vec<JoinHandle<()>>,
-}
-
-impl HostTcpServices {
-    fn start(lab: &Lab, ports: &[u16]) -> Result<Self> {
-        let over = Arc::new(AtomicBool::new(false));
-        let mut threads = Vec::new();
-        for port in ports {
-            let address = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, *port);
-            let failed = |source| Error::io("a service of the LNS's host", source);
-            let listener = lab.lns.enter(|| TcpListener::bind(address))?.map_err(failed)?;
-            listener.set_nonblocking(true).map_err(failed)?;
-            let over = over.clone();
-            threads.push(thread::spawn(move || {
-                while !over.load(Relaxed) {
-                    match listener.accept() {
-                        // Ignore the error if the client has already closed the connection.
-                        Ok((mut stream, _)) => drop(writeln!(stream, "{BANNER}")),
-                        Err(_) => thread::sleep(POLL),
-                    }
+/// Starts TCP services on the host on which the LNS runs.
+fn start_services(lab: &Lab, ports: &[u16]) -> Result<BackgroundThreads> {
+    let mut threads = BackgroundThreads::default();
+    for port in ports {
+        let address = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, *port);
+        let failed = |source| Error::io("a service of the LNS's host", source);
+        let listener = lab.lns.enter(|| TcpListener::bind(address))?.map_err(failed)?;
+        listener.set_nonblocking(true).map_err(failed)?;
+        threads.spawn(move |stop| {
+            while !stop.load(Relaxed) {
+                match listener.accept() {
+                    // Ignore the error if the client has already closed the connection.
+                    Ok((mut stream, _)) => drop(writeln!(stream, "{BANNER}")),
+                    Err(_) => thread::sleep(POLL),
                 }
-            }));
-        }
-        Ok(Self { over, threads })
+            }
+        });
     }
-}
-
-impl Drop for HostTcpServices {
-    fn drop(&mut self) {
-        self.over.store(true, Relaxed);
-        for thread in self.threads.drain(..) {
-            let _ = thread.join();
-        }
-    }
+    Ok(threads)
 }
 
 pub(crate) fn host_of_the_lns(image: &Image) -> Result<()> {
@@ -75,7 +56,7 @@ pub(crate) fn host_of_the_lns(image: &Image) -> Result<()> {
         ..Settings::default()
     };
     let server = Server::start(&lab, &settings)?;
-    let _services = HostTcpServices::start(&lab, &[SERVICE, OPEN, DNS_PORT])?;
+    let _services = start_services(&lab, &[SERVICE, OPEN, DNS_PORT])?;
     let guest = lab.boot_guest()?;
     let (client, interface) = connect(&guest, &server, &subscriber(0))?;
     for (address, port, expected) in [
@@ -113,10 +94,7 @@ fn receives_banner(guest: &Guest, address: Ipv4Addr, port: u16) -> Result<bool> 
 fn is_reached_from_the_host(lab: &Lab, image: &Image, guest: &Guest, subscriber: Ipv4Addr) -> Result<()> {
     for source in [LNS_CORE_ADDRESS.to_string(), String::new()] {
         let from = if source.is_empty() { source } else { format!("-I {source} ") };
-        let mut ping = lab.lns.command("chroot");
-        ping.arg(image.root()).arg("/usr/bin/ping");
-        let arguments = format!("{from}-c 2 -i 0.2 -W 2 {subscriber}");
-        run(ping.args(arguments.split_whitespace()))?;
+        ping_from(&lab.lns, image, &format!("{from}-c 2 -i 0.2 -W 2 {subscriber}"))?;
     }
     let page = guest.start(&format!("echo {BANNER} | nc -l -p {SERVICE} -w 20"))?;
     let mut received = Err(std::io::ErrorKind::NotConnected.into());

@@ -4,19 +4,18 @@ use std::net::Ipv6Addr;
 use std::thread;
 use std::time::Duration;
 
-use holdfast_api::types::SessionInfo;
-use holdfast_host::{Error, Result};
+use holdfast_host::Result;
 use holdfast_lab::dhcp6::{dns_servers, global_address, leased_address, start_dhcp6c};
-use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
+use holdfast_lab::dialup::Xl2tpdClient;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::guest::Guest;
 use holdfast_lab::image::Image;
-use holdfast_lab::server::{DELEGATED_POOL, DNS6, IPV6_USER, LINK_POOL, PASSWORD, Server, Settings};
-use holdfast_lab::{CORE_HOST_ADDRESS6, LNS_ADDRESS, Lab};
+use holdfast_lab::server::{DELEGATED_POOL, DNS6, IPV6_USER, LINK_POOL, Server, Settings};
+use holdfast_lab::{CORE_HOST_ADDRESS6, Lab};
 use ipnet::Ipv6Net;
 
 use super::traffic::ping_from_behind;
-use super::{connect, ping_host_behind, with_daemon_log};
+use super::{connect, dialup, only_session, ping_host_behind, with_daemon_log};
 
 /// The pppd option that enables IPv6.
 const PPPD_IPV6_OPTION: &str = "+ipv6";
@@ -27,20 +26,14 @@ fn settings() -> Settings {
     Settings { ipv6: true, ..Settings::default() }
 }
 
-fn dialup(user: &str) -> DialupSettings {
-    let mut dialup = DialupSettings::new(LNS_ADDRESS, user, PASSWORD);
-    dialup.ppp_options.push(PPPD_IPV6_OPTION.into());
-    dialup
-}
-
 pub(crate) fn advertised(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
-    let (client, _) = connect(&guest, &server, &dialup("alice"))?;
+    let (client, _) = connect(&guest, &server, &dialup("alice", &[PPPD_IPV6_OPTION]))?;
     let (interface, lns) = with_daemon_log(&server, client.wait_ipv6_up())?;
     expect_that(lns.to_string() == "fe80::1", || format!("the LNS has the address {lns}"))?;
-    let address = with_daemon_log(&server, slaac_address(&guest, &interface))?;
+    let address = with_daemon_log(&server, global_address(&guest, &interface))?;
     let session = only_session(&server)?;
     expect_in(address, session.link_prefix.as_deref(), LINK_POOL)?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
@@ -59,9 +52,9 @@ pub(crate) fn delegated(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
-    let (client, _) = connect(&guest, &server, &dialup("alice"))?;
+    let (client, _) = connect(&guest, &server, &dialup("alice", &[PPPD_IPV6_OPTION]))?;
     let (interface, _) = with_daemon_log(&server, client.wait_ipv6_up())?;
-    with_daemon_log(&server, slaac_address(&guest, &interface))?;
+    with_daemon_log(&server, global_address(&guest, &interface))?;
     start_dhcp6c(&guest)?;
     let address = with_daemon_log(&server, lan_address(&guest))?;
     let session = only_session(&server)?;
@@ -86,10 +79,10 @@ pub(crate) fn ipv6_only(image: &Image) -> Result<()> {
     let server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
     // pppd also requests IPv4, which is rejected.
-    let mut client = Xl2tpdClient::start(&guest, &dialup(IPV6_USER))?;
+    let mut client = Xl2tpdClient::start(&guest, &dialup(IPV6_USER, &[PPPD_IPV6_OPTION]))?;
     client.dial()?;
     let (interface, _) = with_daemon_log(&server, client.wait_ipv6_up())?;
-    let address = with_daemon_log(&server, slaac_address(&guest, &interface))?;
+    let address = with_daemon_log(&server, global_address(&guest, &interface))?;
     with_daemon_log(&server, ping_both_ways(&lab, image, &guest, address))?;
     let session = only_session(&server)?;
     expect_that(session.address.is_none(), || format!("{session:?}"))?;
@@ -102,7 +95,7 @@ pub(crate) fn not_configured(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings::default())?;
     let guest = lab.boot_guest()?;
-    let (client, _) = connect(&guest, &server, &dialup("alice"))?;
+    let (client, _) = connect(&guest, &server, &dialup("alice", &[PPPD_IPV6_OPTION]))?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
     let rejects = client.count_in_ppp_log("rcvd [LCP ProtRej");
     expect_that(rejects > 0, || format!("IPV6CP was not rejected\n{}", client.logs()))?;
@@ -117,9 +110,9 @@ pub(super) fn kill(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let mut server = Server::start(&lab, &settings())?;
     let guest = lab.boot_guest()?;
-    let (client, _) = connect(&guest, &server, &dialup("alice"))?;
+    let (client, _) = connect(&guest, &server, &dialup("alice", &[PPPD_IPV6_OPTION]))?;
     let (interface, _) = with_daemon_log(&server, client.wait_ipv6_up())?;
-    let address = with_daemon_log(&server, slaac_address(&guest, &interface))?;
+    let address = with_daemon_log(&server, global_address(&guest, &interface))?;
     start_dhcp6c(&guest)?;
     let lan = with_daemon_log(&server, lan_address(&guest))?;
     let requests = client.configure_requests();
@@ -141,14 +134,6 @@ pub(super) fn kill(image: &Image) -> Result<()> {
     client.expect_undisturbed()
 }
 
-fn only_session(server: &Server) -> Result<SessionInfo> {
-    let mut sessions = server.sessions()?;
-    match (sessions.pop(), sessions.is_empty()) {
-        (Some(session), true) => Ok(session),
-        _ => Err(Error::unmet("there should be one session")),
-    }
-}
-
 /// Checks that the address is in the session's prefix, and that the prefix is in the pool.
 fn expect_in(address: Ipv6Addr, prefix: Option<&str>, pool: &str) -> Result<()> {
     let net = |text: &str| text.parse::<Ipv6Net>().ok();
@@ -157,11 +142,6 @@ fn expect_in(address: Ipv6Addr, prefix: Option<&str>, pool: &str) -> Result<()> 
         .zip(net(pool))
         .is_some_and(|(prefix, pool)| prefix.contains(&address) && pool.contains(&prefix));
     expect_that(right, || format!("{address}, {prefix:?} and {pool} do not match"))
-}
-
-/// Returns the address that the guest derived from a Router Advertisement.
-pub(super) fn slaac_address(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
-    global_address(guest, interface)
 }
 
 /// Returns the LAN address that dhcp6c derived from the delegated prefix.

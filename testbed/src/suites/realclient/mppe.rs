@@ -3,6 +3,7 @@
 use holdfast_host::command::{current_executable, run};
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::{Capture, retry};
+use holdfast_lab::dhcp6::global_address;
 use holdfast_lab::dialup::{DialupSettings, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{FreeRadius, SECRET};
@@ -11,9 +12,9 @@ use holdfast_lab::image::Image;
 use holdfast_lab::server::{PASSWORD, Server, Settings};
 use holdfast_lab::{LNS_ADDRESS, Lab};
 
-use super::ipv6::{ping_both_ways, slaac_address};
+use super::ipv6::ping_both_ways;
 use super::traffic::{TRANSFER_BYTES, expect_transfers, ping_from_behind};
-use super::{connect, ping_host_behind, with_daemon_log};
+use super::{connect, dialup, ping_host_behind, with_daemon_log};
 
 /// pppd logs this once CCP is open.
 const ENABLED: &str = "MPPE 128-bit stateless compression enabled";
@@ -21,12 +22,6 @@ const ENABLED: &str = "MPPE 128-bit stateless compression enabled";
 /// Capture filter for data messages whose PPP protocol is not MPPE. The offset assumes the short L2TP header
 /// that Holdfast sends.
 const NOT_ENCRYPTED: &str = "udp[8] & 0x80 = 0 and udp[16:2] != 0x00fd";
-
-fn dialup(user: &str, options: &[&str]) -> DialupSettings {
-    let mut dialup = DialupSettings::new(LNS_ADDRESS, user, PASSWORD);
-    dialup.ppp_options.extend(options.iter().map(ToString::to_string));
-    dialup
-}
 
 pub(crate) fn required_mppe_sends_no_plaintext(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
@@ -40,7 +35,7 @@ pub(crate) fn required_mppe_sends_no_plaintext(image: &Image) -> Result<()> {
     let options = ["require-mppe-40", "require-mppe-128", "+ipv6"];
     let (client, interface) = connect(&guest, &server, &dialup("alice", &options))?;
     expect_encrypted(&server, &client, true)?;
-    let address = with_daemon_log(&server, slaac_address(&guest, &interface.name))?;
+    let address = with_daemon_log(&server, global_address(&guest, &interface.name))?;
     with_daemon_log(&server, ping_both_ways(&lab, image, &guest, address))?;
     expect_transfers(&lab, &server, &guest, TRANSFER_BYTES)?;
     // MPPE takes 4 of the 1400 bytes.

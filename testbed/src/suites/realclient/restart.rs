@@ -4,14 +4,14 @@ use std::thread;
 use std::time::Duration;
 
 use holdfast_api::types::SessionInfo;
-use holdfast_host::{Error, Result};
+use holdfast_host::Result;
 use holdfast_lab::dialup::{PppInterface, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::image::Image;
 use holdfast_lab::server::{Server, Settings};
 use holdfast_lab::{CORE_HOST_ADDRESS, Lab};
 
-use super::{connect, ping_host_behind, subscriber, with_daemon_log};
+use super::{connect, only_session, ping_host_behind, subscriber, with_daemon_log};
 
 /// How long the daemon stays dead: longer than xl2tpd's and pppd's first retransmissions.
 const DOWNTIME: Duration = Duration::from_secs(4);
@@ -91,14 +91,6 @@ impl ClientSnapshot {
 
     fn expect_same(&self, later: &Self) -> Result<()> {
         expect_that(self == later, || format!("the client noticed the restart: {self:?} became {later:?}"))
-    }
-}
-
-fn only_session(server: &Server) -> Result<SessionInfo> {
-    let mut sessions = server.sessions()?;
-    match (sessions.pop(), sessions.is_empty()) {
-        (Some(session), true) => Ok(session),
-        (last, _) => Err(Error::unmet(format!("one session expected, not {last:?} and {sessions:?}"))),
     }
 }
 

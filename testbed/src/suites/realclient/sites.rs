@@ -21,8 +21,9 @@ use holdfast_lab::topology::Veth;
 use holdfast_lab::{CORE_HOST_ADDRESS, Lab};
 
 use super::traffic::{ping_from, ping_from_behind};
+use super::tunnel_switching::startup_config;
 use super::with_daemon_log;
-use crate::bench::radius::{self, MockRadiusServer};
+use crate::bench::radius::MockRadiusServer;
 
 /// xl2tpd's secrets file does not allow spaces.
 const SECRET: &str = "between-two-sites";
@@ -61,14 +62,7 @@ pub(crate) fn to_l2tpns(image: &Image) -> Result<()> {
     lab.behind.ip(&format!("addr add {NEXT}/24 dev eth0"))?;
     lab.behind.ip(&format!("addr add {PEER_LAN_ADDRESS}/32 dev lo"))?;
     let _radius = MockRadiusServer::start_in(&lab.behind, ASSIGNED_ADDRESS)?;
-    let config = format!(
-        "set debug 3\nset hostname \"next\"\nset bind_address {NEXT}\nset peer_address 100.66.0.1\nset l2tp_secret \"{SECRET}\"\n\
-         set primary_radius 127.0.0.1\nset radius_secret \"{}\"\nset radius_authtypes \"pap\"\nset allow_duplicate_users yes\n\
-         set send_garp no\nset cluster_interface eth0\nset cluster_hb_interval 1\nset cluster_hb_timeout 15\n\
-         set cli_bind_address 127.0.0.1\nset ppp_restart_time 1\n",
-        radius::SECRET
-    );
-    let next = L2tpns::start(&lab.behind, &config, "100.66.0.0/24\n", &[])?;
+    let next = L2tpns::start(&lab.behind, &startup_config("next", NEXT, SECRET), "100.66.0.0/24\n", &[])?;
     let server = Server::start(&lab, &site(NEXT, &format!("ipv6 = false\n{ROUTES}")))?;
     let blamed = |error| Error::unmet(format!("{error}\n-- l2tpns\n{}", next.log()));
     let line = wait_up(&server).map_err(blamed)?;

@@ -103,7 +103,7 @@ fn dial_by_pppoe(guest: &Guest) -> Result<String> {
 
 /// Returns the l2tpns configuration. l2tpns authenticates with its global `l2tp_secret`, regardless of the
 /// secret configured for the remote LNS.
-fn startup_config(name: &str, address: Ipv4Addr, secret: &str) -> String {
+pub(super) fn startup_config(name: &str, address: Ipv4Addr, secret: &str) -> String {
     format!(
         "set debug 3\nset hostname \"{name}\"\nset bind_address {address}\nset peer_address 100.66.0.1\nset l2tp_secret \"{secret}\"\n\
          set primary_radius 127.0.0.1\nset radius_secret \"{}\"\nset radius_authtypes \"pap\"\nset allow_duplicate_users yes\n\
