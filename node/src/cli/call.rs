@@ -156,14 +156,8 @@ fn build_call_options(args: CallArgs) -> Result<CallOptions, CliError> {
     let secret = password_input::from_file_or_env(args.secret_file.as_deref(), "HOLDFAST_CALL_SECRET")?;
     let has_secret = secret.as_ref().is_some_and(|secret| !secret.is_empty());
     let v3 = args.v3.into_dial_settings(&args.user, has_secret, args.outgoing.is_some())?;
-    let password =
-        match password_input::from_file_or_env(args.password_file.as_deref(), "HOLDFAST_CALL_PASSWORD")? {
-            Some(password) => Some(password),
-            None => password_input::read_from_terminal(&format!(
-                "Password for {}: ",
-                EscapedText(args.user.as_bytes())
-            ))?,
-        };
+    let prompt = format!("Password for {}: ", EscapedText(args.user.as_bytes()));
+    let password = password_input::read(args.password_file.as_deref(), "HOLDFAST_CALL_PASSWORD", &prompt)?;
     let password = password.ok_or_else(|| {
         let text = "no password given; use --password-file, or set HOLDFAST_CALL_PASSWORD";
         CliError::Usage(text.to_owned())
@@ -186,20 +180,13 @@ fn build_call_options(args: CallArgs) -> Result<CallOptions, CliError> {
 async fn resolve_lns(lns: &LnsEndpoint, timeout: Duration) -> Result<SocketAddr, TestCallFailure> {
     let found = tokio::time::timeout(timeout, tokio::net::lookup_host((lns.host.as_str(), lns.port))).await;
     let found = found.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    let found = found.map(|addresses| {
-        let addresses: Vec<_> = addresses.collect();
-        let ipv4 = addresses.iter().find(|address| address.is_ipv4());
-        ipv4.or(addresses.first()).copied()
-    });
     let unknown = |text: String| TestCallFailure {
         step: TestCallStep::Tunnel,
         reason: FailureReason::Unknown(format!("cannot resolve \"{}\": {text}", lns.host)),
     };
-    match found {
-        Ok(Some(address)) => Ok(address),
-        Ok(None) => Err(unknown("no address found".to_owned())),
-        Err(error) => Err(unknown(error.to_string())),
-    }
+    let addresses = found.map_err(|error| unknown(error.to_string()))?;
+    // The first IPv4 address, or else the first one.
+    addresses.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| unknown("no address found".to_owned()))
 }
 
 fn method_name(method: AuthMethod) -> &'static str {

@@ -7,8 +7,7 @@ use super::output::graph::{self, GraphPeriod};
 use super::output::list::{ListFormat, ListPrinter};
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
-use super::output::{self, BufferedStdout};
-use super::{CliError, NodeArgs, request};
+use super::{CliError, NodeArgs, output, request};
 
 /// Lists the connected LACs.
 pub(super) fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
@@ -36,9 +35,7 @@ pub(super) fn show(node: &NodeArgs, name: String, period: GraphPeriod, json: boo
     if json {
         return output::print_json(&report);
     }
-    let mut output = BufferedStdout::new();
-    graph::rows(&report).iter().try_for_each(|row| output.line(row))?;
-    output.finish()
+    output::print(graph::rows(&report).join("\n"))
 }
 
 fn row(info: &LacInfo) -> [String; 9] {

@@ -11,6 +11,11 @@ use super::CliError;
 /// The maximum number of bytes to read. A password must be shorter than this.
 const READ_BYTES_MAX: usize = 1024;
 
+/// Reads the password with [`from_file_or_env`], or else with [`read_from_terminal`].
+pub(crate) fn read(file: Option<&Path>, variable: &str, prompt: &str) -> Result<Option<Vec<u8>>, CliError> {
+    from_file_or_env(file, variable)?.map_or_else(|| read_from_terminal(prompt), |given| Ok(Some(given)))
+}
+
 /// Reads the password from `file` if one is given, and otherwise from the environment variable. An empty
 /// variable is treated as unset.
 pub(crate) fn from_file_or_env(file: Option<&Path>, variable: &str) -> Result<Option<Vec<u8>>, CliError> {

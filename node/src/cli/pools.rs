@@ -1,6 +1,6 @@
 //! `holdfast pools`: lists the utilisation of the address and prefix pools.
 
-use holdfast_api::{PoolStatus, PrefixPoolStatus, Reply, Request};
+use holdfast_api::{PoolStatus, PrefixPoolStatus};
 use serde::{Deserialize, Serialize};
 
 use super::output::list::{ListFormat, ListPrinter};
@@ -26,9 +26,7 @@ struct PoolUsageRow {
 
 /// Prints the list of pools.
 pub(super) fn pools(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
-    let Reply::Status(status) = request::request_reply(node, Request::Status { counters: false })? else {
-        return Err(request::unexpected_reply());
-    };
+    let status = request::node_status(node, false)?;
     let ipv6 = status.prefix_pools.into_iter().map(prefix_pool_row);
     let rows: Vec<PoolUsageRow> = status.pools.into_iter().map(address_pool_row).chain(ipv6).collect();
     let table = TextTable::new([

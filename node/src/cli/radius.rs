@@ -37,12 +37,11 @@ use holdfast_telemetry::dates::{self, WallTime};
 use holdfast_telemetry::names;
 use md5::{Digest, Md5};
 
-use super::NodeArgs;
 use super::output::text_table::Align::Left;
 use super::output::text_table::TextTable;
 use super::output::{self, BufferedStdout};
 use super::request::request_reply;
-use super::{CliError, password_input};
+use super::{CliError, NodeArgs, password_input};
 
 const PASSWORD_VARIABLE: &str = "HOLDFAST_RADIUS_PASSWORD";
 /// The identifier of the simulated CHAP exchange.
@@ -246,13 +245,8 @@ fn overriding_section(config: &Config, test: &RadiusTestArgs, name: &[u8]) -> Op
 }
 
 fn credential(test: &RadiusTestArgs, name: &[u8]) -> Result<Credential, CliError> {
-    let password = match password_input::from_file_or_env(test.password_file.as_deref(), PASSWORD_VARIABLE)? {
-        Some(password) => Some(password),
-        None => password_input::read_from_terminal(&format!(
-            "Password for {}: ",
-            names::escape_for_display(name)
-        ))?,
-    };
+    let prompt = format!("Password for {}: ", names::escape_for_display(name));
+    let password = password_input::read(test.password_file.as_deref(), PASSWORD_VARIABLE, &prompt)?;
     // An empty password is still useful: a server that accepts a whole realm does not check it.
     let password = password.unwrap_or_else(|| {
         output::print_stderr(format!(
@@ -329,13 +323,9 @@ fn send_access_request(
 fn print(server: &str, report: &Report) -> Result<(), CliError> {
     let mut output = BufferedStdout::new();
     output.line(format!("{} from {server}\n", report.reply))?;
-    let mut table =
-        TextTable::new([("ATTRIBUTE", Left), ("VALUE", Left), ("ACTION", Left), ("DETAIL", Left)]);
-    for line in &report.attributes {
-        let cells = [&line.attribute, &line.value, line.action, &line.detail];
-        table.row(cells.map(names::printable), &mut output)?;
-    }
-    table.finish(&mut output)?;
+    let table = TextTable::new([("ATTRIBUTE", Left), ("VALUE", Left), ("ACTION", Left), ("DETAIL", Left)]);
+    let rows = report.attributes.iter().map(|it| [&it.attribute, &it.value, it.action, &it.detail]);
+    table.print(rows.map(|cells| cells.map(names::printable)), &mut output)?;
     output.line("")?;
     if let Some(session) = &report.session {
         output.line(match report.result {

@@ -1,6 +1,6 @@
 //! Sends a subcommand's request to a running node, and receives the replies.
 
-use holdfast_api::{Reply, Request};
+use holdfast_api::{ClusterStatus, Reply, Request, StatusReport};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -27,6 +27,21 @@ pub(crate) fn request_reply(node: &NodeArgs, request: Request) -> Result<Reply, 
         Ok(())
     })?;
     answer.ok_or_else(unexpected_reply)
+}
+
+pub(super) fn node_status(node: &NodeArgs, counters: bool) -> Result<StatusReport, CliError> {
+    match request_reply(node, Request::Status { counters })? {
+        Reply::Status(status) => Ok(*status),
+        _ => Err(unexpected_reply()),
+    }
+}
+
+/// Sends any request whose reply is the cluster status.
+pub(super) fn cluster_status(node: &NodeArgs, request: Request) -> Result<ClusterStatus, CliError> {
+    match request_reply(node, request)? {
+        Reply::Cluster(status) => Ok(*status),
+        _ => Err(unexpected_reply()),
+    }
 }
 
 /// Returns the error for a reply of the wrong type. The most likely cause is a daemon of another release.

@@ -1,20 +1,18 @@
 //! `holdfast status`: a one-screen summary of the node, or all its counters and limits.
 
 use holdfast_api::frontend::human;
-use holdfast_api::{PoolStatus, Reply, Request, Service, StateCount, StatusReport};
+use holdfast_api::{PoolStatus, Service, StateCount, StatusReport};
 use holdfast_telemetry::metrics::{CounterRow, Limit};
 
 use super::output::text_table::Align::{Left, Right};
 use super::output::text_table::TextTable;
 use super::output::{self, BufferedStdout};
-use super::request::{request_reply, unexpected_reply};
+use super::request::node_status;
 use super::{CliError, NodeArgs};
 
 /// Requests the node's status and prints it.
 pub(super) fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliError> {
-    let Reply::Status(report) = request_reply(node, Request::Status { counters })? else {
-        return Err(unexpected_reply());
-    };
+    let report = node_status(node, counters)?;
     if json {
         return output::print_json(&report);
     }
@@ -90,26 +88,36 @@ fn states(counts: &[StateCount]) -> String {
     if parts.is_empty() { "none".to_owned() } else { format!("{total}: {}", parts.join(", ")) }
 }
 
-fn vrfs(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
-    if report.vrfs.is_empty() {
+/// Prints a blank line and the table, or nothing if there are no rows.
+fn print_section<const N: usize>(
+    table: TextTable<N>,
+    rows: impl Iterator<Item = [String; N]>,
+    output: &mut BufferedStdout,
+) -> Result<(), CliError> {
+    let mut rows = rows.peekable();
+    if rows.peek().is_none() {
         return Ok(());
     }
     output.line("")?;
-    let mut table = TextTable::new([("VRF", Left), ("ID", Right), ("SESSIONS", Right), ("STATE", Left)]);
-    for vrf in &report.vrfs {
+    table.print(rows, output)
+}
+
+fn vrfs(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
+    let table = TextTable::new([("VRF", Left), ("ID", Right), ("SESSIONS", Right), ("STATE", Left)]);
+    let rows = report.vrfs.iter().map(|vrf| {
         let state = match vrf.relay {
             Some(node) => format!("down, uploads go through node {node}"),
             None if vrf.faults.is_empty() => "up".to_owned(),
             None => "down".to_owned(),
         };
-        table.row([vrf.name.clone(), vrf.id.to_string(), vrf.sessions.to_string(), state], output)?;
-    }
-    table.finish(output)
+        [vrf.name.clone(), vrf.id.to_string(), vrf.sessions.to_string(), state]
+    });
+    print_section(table, rows, output)
 }
 
 fn pools(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
     output.line("")?;
-    let mut table = TextTable::new([
+    let table = TextTable::new([
         ("POOL", Left),
         ("PREFIXES", Left),
         ("GATEWAY", Left),
@@ -120,8 +128,8 @@ fn pools(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliEr
         ("EXHAUSTED", Right),
         ("", Left),
     ]);
-    for pool in &report.pools {
-        let row = [
+    let rows = report.pools.iter().map(|pool| {
+        [
             pool.name.clone(),
             pool.prefixes.join(", "),
             pool.gateway.clone(),
@@ -131,10 +139,9 @@ fn pools(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliEr
             pool.fixed.to_string(),
             pool.exhausted.to_string(),
             pool_notes(pool),
-        ];
-        table.row(row, output)?;
-    }
-    table.finish(output)?;
+        ]
+    });
+    table.print(rows, output)?;
     match report.outside_pools {
         0 => Ok(()),
         outside => output.line(format_args!("Addresses in use outside all pools: {outside}")),
@@ -142,21 +149,19 @@ fn pools(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliEr
 }
 
 fn aggregates(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
-    if report.aggregates.is_empty() {
-        return Ok(());
-    }
-    output.line("")?;
-    let mut table = TextTable::new([
+    let table = TextTable::new([
         ("AGGREGATE", Left),
         ("DIRECTION", Left),
         ("LIMIT", Right),
         ("IN USE", Right),
         ("", Left),
     ]);
-    for row in report.aggregates.iter().flat_map(holdfast_api::frontend::aggregates::rows) {
-        table.row([row.name, row.direction.to_owned(), row.limit, row.used, row.state], output)?;
-    }
-    table.finish(output)
+    let rows = report
+        .aggregates
+        .iter()
+        .flat_map(holdfast_api::frontend::aggregates::rows)
+        .map(|row| [row.name, row.direction.to_owned(), row.limit, row.used, row.state]);
+    print_section(table, rows, output)
 }
 
 /// Formats the notes on a pool, such as `draining, 3 still in use from removed prefixes`.
@@ -168,26 +173,17 @@ fn pool_notes(pool: &PoolStatus) -> String {
 }
 
 fn radius_attributes(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
-    if report.radius_attributes.is_empty() {
-        return Ok(());
-    }
-    output.line("")?;
-    let mut table =
+    let table =
         TextTable::new([("RADIUS ATTRIBUTE", Left), ("ACTION", Left), ("COUNT", Right), ("REASON", Left)]);
-    for row in &report.radius_attributes {
+    let rows = report.radius_attributes.iter().map(|row| {
         let action = if row.rejected { "rejected" } else { "ignored" };
-        let cells = [row.attribute.clone(), action.to_owned(), row.count.to_string(), row.reason.clone()];
-        table.row(cells, output)?;
-    }
-    table.finish(output)
+        [row.attribute.clone(), action.to_owned(), row.count.to_string(), row.reason.clone()]
+    });
+    print_section(table, rows, output)
 }
 
 fn radius(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
-    if report.radius.is_empty() {
-        return Ok(());
-    }
-    output.line("")?;
-    let mut table = TextTable::new([
+    let table = TextTable::new([
         ("RADIUS", Left),
         ("SERVER", Left),
         ("PURPOSE", Left),
@@ -200,8 +196,8 @@ fn radius(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliE
         ("TIMEOUTS", Right),
         ("DROPPED", Right),
     ]);
-    for server in &report.radius {
-        let row = [
+    let rows = report.radius.iter().map(|server| {
+        [
             server.group.clone(),
             server.address.clone(),
             server.purpose.clone(),
@@ -213,18 +209,13 @@ fn radius(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliE
             server.rejected.to_string(),
             server.timeouts.to_string(),
             server.dropped.to_string(),
-        ];
-        table.row(row, output)?;
-    }
-    table.finish(output)
+        ]
+    });
+    print_section(table, rows, output)
 }
 
 fn prefix_pools(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
-    if report.prefix_pools.is_empty() {
-        return Ok(());
-    }
-    output.line("")?;
-    let mut table = TextTable::new([
+    let table = TextTable::new([
         ("POOL", Left),
         ("IPV6 USE", Left),
         ("PREFIXES", Left),
@@ -234,8 +225,8 @@ fn prefix_pools(report: &StatusReport, output: &mut BufferedStdout) -> Result<()
         ("HOLD-DOWN", Right),
         ("EXHAUSTED", Right),
     ]);
-    for pool in &report.prefix_pools {
-        let row = [
+    let rows = report.prefix_pools.iter().map(|pool| {
+        [
             pool.pool.clone(),
             if pool.delegated { "delegation" } else { "link" }.to_owned(),
             pool.prefixes.join(", "),
@@ -244,15 +235,14 @@ fn prefix_pools(report: &StatusReport, output: &mut BufferedStdout) -> Result<()
             pool.in_use.to_string(),
             pool.resting.to_string(),
             pool.exhausted.to_string(),
-        ];
-        table.row(row, output)?;
-    }
-    table.finish(output)
+        ]
+    });
+    print_section(table, rows, output)
 }
 
 fn shards(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
     output.line("")?;
-    let mut table = TextTable::new([
+    let table = TextTable::new([
         ("SHARD", Right),
         ("TUNNELS", Right),
         ("SESSIONS", Right),
@@ -260,18 +250,17 @@ fn shards(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliE
         ("TX PACKETS", Right),
         ("DROPS", Right),
     ]);
-    for shard in &report.shards {
-        let row = [
+    let rows = report.shards.iter().map(|shard| {
+        [
             shard.index.to_string(),
             shard.tunnels.to_string(),
             shard.sessions.to_string(),
             shard.rx_packets.to_string(),
             shard.tx_packets.to_string(),
             shard.drops.to_string(),
-        ];
-        table.row(row, output)?;
-    }
-    table.finish(output)
+        ]
+    });
+    table.print(rows, output)
 }
 
 /// The limits that show the capacity utilisation of the cluster.
@@ -286,19 +275,10 @@ const CAPACITIES: [Limit; 6] = [
 
 /// Prints all limits if `all` is set, and otherwise only the [`CAPACITIES`] and the limits that were hit.
 fn limits(report: &StatusReport, all: bool, output: &mut BufferedStdout) -> Result<(), CliError> {
-    let shown: Vec<_> = report
-        .limits
-        .iter()
-        .filter(|limit| {
-            all || limit.hits > 0
-                || limit.value.is_some() && CAPACITIES.map(Limit::name).contains(&&*limit.name)
-        })
-        .collect();
-    if shown.is_empty() {
-        return Ok(());
-    }
-    output.line("")?;
-    let mut table = TextTable::new([
+    let shown = report.limits.iter().filter(|limit| {
+        all || limit.hits > 0 || limit.value.is_some() && CAPACITIES.map(Limit::name).contains(&&*limit.name)
+    });
+    let table = TextTable::new([
         ("LIMIT", Left),
         ("VALUE", Right),
         ("CURRENT", Right),
@@ -307,27 +287,24 @@ fn limits(report: &StatusReport, all: bool, output: &mut BufferedStdout) -> Resu
         ("", Left),
     ]);
     let or_dash = |or_dash: Option<u64>| or_dash.map_or_else(human::dash, |or_dash| or_dash.to_string());
-    for limit in shown {
-        let row = [
+    let rows = shown.map(|limit| {
+        [
             limit.name.clone(),
             or_dash(limit.value),
             or_dash(limit.current),
             limit.unit.clone(),
             limit.hits.to_string(),
             if all || limit.hits > 0 { limit.help.clone() } else { String::new() },
-        ];
-        table.row(row, output)?;
-    }
-    table.finish(output)
+        ]
+    });
+    print_section(table, rows, output)
 }
 
 fn counter_table(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
     output.line("")?;
-    let mut table = TextTable::new([("COUNTER", Left), ("VALUE", Right), ("", Left)]);
-    for counter in &report.counters {
-        table.row([counter_name(counter), counter.value.to_string(), counter.help.clone()], output)?;
-    }
-    table.finish(output)
+    let table = TextTable::new([("COUNTER", Left), ("VALUE", Right), ("", Left)]);
+    let row = |it: &CounterRow| [counter_name(it), it.value.to_string(), it.help.clone()];
+    table.print(report.counters.iter().map(row), output)
 }
 
 /// Formats a counter's name with its labels, such as `name{shard="3"}`.

@@ -12,8 +12,7 @@ use holdfast_config::values::duration;
 use holdfast_telemetry::names;
 use time::{OffsetDateTime, UtcOffset};
 
-use super::output::{self, BufferedStdout};
-use super::{CliError, NodeArgs, name_argument, request, socket_selection};
+use super::{CliError, NodeArgs, name_argument, output, request, socket_selection};
 use pcap::PcapWriter;
 
 /// The arguments of `holdfast trace`.
@@ -82,13 +81,8 @@ pub(super) fn trace(args: TraceArgs) -> Result<(), CliError> {
         if let Some(capture) = &mut capture {
             capture.add(&line).map_err(failed)?;
         }
-        // Flush each line, because the user is watching live.
-        let mut output = BufferedStdout::new();
-        match json {
-            true => output.line(output::json_line(&line)?)?,
-            false => output.line(format_line(&line, offset))?,
-        }
-        output.finish()
+        // `print` flushes each line, because the user is watching live.
+        output::print(if json { output::json_line(&line)? } else { format_line(&line, offset) })
     })?;
     if lines == 0 && !json {
         output::print_stderr(

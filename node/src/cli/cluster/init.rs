@@ -1,7 +1,6 @@
 //! `holdfast cluster init`: writes the certificates and configuration sections for the members of a new
 //! cluster.
 
-use std::fmt::Write as _;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -129,8 +128,7 @@ fn sections(args: &InitArgs, id: &str, own: &MemberArg) -> String {
         path(format!("node-{node}.key")),
     );
     for member in &args.members {
-        write!(text, "\n[[member]]\nid = {}\naddress = \"{}\"\n", member.id, member.address)
-            .expect("writing to a String cannot fail");
+        text += &format!("\n[[member]]\nid = {}\naddress = \"{}\"\n", member.id, member.address);
         if args.witnesses.contains(&member.id) {
             text.push_str("witness = true\n");
         }
@@ -184,21 +182,18 @@ fn instructions(args: &InitArgs, id: &str, validity: Validity) -> String {
     );
     for member in &args.members {
         let MemberArg { id, address } = member;
-        writeln!(text, "  node {id} ({address}): ca.pem node-{id}.pem node-{id}.key")
-            .expect("writing to a String cannot fail");
+        text += &format!("  node {id} ({address}): ca.pem node-{id}.pem node-{id}.key\n");
     }
     let voters = args.members.len();
     if voters == 2 {
-        writeln!(text, "This cluster is a pair. {PAIR_LIMITS}.").expect("writing to a String cannot fail");
+        text += &format!("This cluster is a pair. {PAIR_LIMITS}.\n");
     } else if voters.is_multiple_of(2) {
-        writeln!(
-            text,
+        text += &format!(
             "An even number of members adds no fault tolerance: {voters} members tolerate the loss of {}, \
-             the same as {}.",
+             the same as {}.\n",
             (voters - 1) / 2,
             voters - 1
-        )
-        .expect("writing to a String cannot fail");
+        );
     }
     text + "Append node-N.toml to the configuration file of node N, and set [node] id = N there.\n\
         Then run: holdfast check --config FILE\n\

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use holdfast_api::frontend::human;
-use holdfast_api::{ClientError, ClusterOperation, ClusterStatus, NodeStatus, Reply, Request};
+use holdfast_api::{ClientError, ClusterOperation, ClusterStatus, NodeStatus, Request};
 use holdfast_protocol::Group;
 
 use crate::cli::{CliError, NodeArgs, output, request};
@@ -29,23 +29,20 @@ pub(crate) struct PromoteArgs {
 
 /// Promotes the node, and waits until it owns all tunnel groups.
 pub(crate) fn promote(args: &PromoteArgs) -> Result<(), CliError> {
-    send_command(&args.node, ClusterOperation::Promote { force: args.force }).map_err(
-        |error| match error {
-            CliError::Client(ClientError::NoDaemon(_)) => {
-                output::print_stderr(
-                    "holdfast: promote needs a running node; for a stopped one, use \
+    let send = |operation| request::cluster_status(&args.node, Request::Cluster { operation });
+    send(ClusterOperation::Promote { force: args.force }).inspect_err(|error| {
+        if matches!(error, CliError::Client(ClientError::NoDaemon(_))) {
+            output::print_stderr(
+                "holdfast: promote needs a running node; for a stopped one, use \
                  \"holdfast cluster recover --config FILE\"",
-                );
-                error
-            }
-            error => error,
-        },
-    )?;
+            );
+        }
+    })?;
     let deadline = Instant::now() + RESTART_TIMEOUT;
     while Instant::now() < deadline {
         sleep(POLL_INTERVAL);
         // Errors are expected while the daemon restarts.
-        let status = send_command(&args.node, ClusterOperation::Show).unwrap_or_default();
+        let status = send(ClusterOperation::Show).unwrap_or_default();
         match promoted(&status) {
             Some(_) if args.json => return output::print_json(&status),
             Some(own) => return output::print(next_steps(own)),
@@ -56,13 +53,6 @@ pub(crate) fn promote(args: &PromoteArgs) -> Result<(), CliError> {
         "the node does not serve {} s after the promotion began; check its log and \"holdfast status\"",
         RESTART_TIMEOUT.as_secs()
     )))
-}
-
-fn send_command(node: &NodeArgs, operation: ClusterOperation) -> Result<ClusterStatus, CliError> {
-    match request::request_reply(node, Request::Cluster { operation })? {
-        Reply::Cluster(status) => Ok(*status),
-        _ => Err(request::unexpected_reply()),
-    }
 }
 
 /// Returns the node's status once the promotion is complete. The node must be the only voter, because the old

@@ -1,7 +1,7 @@
 //! `holdfast cluster status`, `drain`, `undrain`, `rebalance`, `add`, `remove`.
 
 use holdfast_api::frontend::human;
-use holdfast_api::{ClusterOperation, ClusterStatus, NodeStatus, Reply, Request};
+use holdfast_api::{ClusterOperation, ClusterStatus, NodeStatus, Request};
 use holdfast_cluster::NodeId;
 use time::OffsetDateTime;
 
@@ -9,7 +9,7 @@ use crate::cli::output::list::{ListFormat, ListPrinter};
 use crate::cli::output::text_table::Align::{Left, Right};
 use crate::cli::output::text_table::TextTable;
 use crate::cli::output::{self, BufferedStdout};
-use crate::cli::request::{request_reply, unexpected_reply};
+use crate::cli::request::cluster_status;
 use crate::cli::{CliError, NodeArgs};
 
 /// Prints the cluster status. The CSV format contains only the members.
@@ -18,9 +18,7 @@ pub(crate) fn status(node: &NodeArgs, format: ListFormat) -> Result<(), CliError
     if !format.csv {
         return send_command(node, show, format.json);
     }
-    let Reply::Cluster(status) = request_reply(node, Request::Cluster { operation: show })? else {
-        return Err(unexpected_reply());
-    };
+    let status = cluster_status(node, Request::Cluster { operation: show })?;
     ListPrinter::new(format, "member", columns(), row).all(&status.nodes)
 }
 
@@ -29,10 +27,7 @@ pub(super) fn member_id(node: &NodeArgs, member: &str) -> Result<NodeId, CliErro
     if let Ok(id) = member.parse() {
         return Ok(id);
     }
-    let Reply::Cluster(status) = request_reply(node, Request::Cluster { operation: ClusterOperation::Show })?
-    else {
-        return Err(unexpected_reply());
-    };
+    let status = cluster_status(node, Request::Cluster { operation: ClusterOperation::Show })?;
     let named = status.nodes.iter().filter(|it| !it.name.is_empty());
     match Vec::from_iter(named.clone().filter(|it| it.name.eq_ignore_ascii_case(member)))[..] {
         [only] => Ok(only.id),
@@ -52,19 +47,13 @@ pub(crate) fn send_command(node: &NodeArgs, operation: ClusterOperation, json: b
 
 /// Sends any request whose reply is the cluster status, and prints that status.
 pub(crate) fn send_request(node: &NodeArgs, request: Request, json: bool) -> Result<(), CliError> {
-    let Reply::Cluster(status) = request_reply(node, request)? else {
-        return Err(unexpected_reply());
-    };
+    let status = cluster_status(node, request)?;
     if json {
         return output::print_json(&status);
     }
     let mut output = BufferedStdout::new();
     print_header(&status, &mut output)?;
-    let mut table = columns();
-    for node in &status.serving() {
-        table.row(row(node), &mut output)?;
-    }
-    table.finish(&mut output)?;
+    columns().print(status.serving().iter().map(row), &mut output)?;
     super::finalize::print_pending(status.finalization.as_ref(), &mut output)?;
     let disagreements = status.nodes.iter().flat_map(|node| &node.disagreements);
     for warning in status.warnings.iter().chain(disagreements) {

@@ -37,6 +37,16 @@ impl<const N: usize> TextTable<N> {
         Self { aligns: columns.map(|(_, align)| align), widths: [0; N], waiting: Some(vec![head]) }
     }
 
+    /// Writes the whole table.
+    pub(crate) fn print(
+        mut self,
+        rows: impl IntoIterator<Item = [String; N]>,
+        output: &mut BufferedStdout,
+    ) -> Result<(), CliError> {
+        rows.into_iter().try_for_each(|row| self.row(row, output))?;
+        self.finish(output)
+    }
+
     /// Adds a row.
     pub(crate) fn row(&mut self, row: [String; N], output: &mut BufferedStdout) -> Result<(), CliError> {
         // Some cells contain text from a peer, so escape terminal control characters.
