@@ -12,9 +12,7 @@ pub mod session_details;
 pub mod timeline;
 pub mod why_summary;
 
-use crate::{
-    Answer, ApiBackend, ApiError, Client, ClientError, ErrorCode, Reply, Request, SessionInfo, TunnelInfo,
-};
+use crate::{Answer, ApiBackend, ApiError, Client, ClientError, Reply, Request, SessionInfo, TunnelInfo};
 
 /// A node, either behind its control socket or in this process.
 #[allow(async_fn_in_trait, reason = "callers know the type, and so whether its futures are Send")]
@@ -75,7 +73,7 @@ impl NodeApi for Client {
         });
         result.map_err(|error| match error {
             ClientError::Refused(error) => error,
-            error => ApiError::new(ErrorCode::Unavailable, error.to_string()),
+            error => ApiError::unavailable(error.to_string()),
         })
     }
 }

@@ -16,7 +16,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OnceCell, Semaphore, mpsc};
 use tokio::time::timeout;
 
-use super::types::{ApiError, ErrorCode, Page, Reply, Request, TunnelOrSessionId, VERSION, VersionedRequest};
+use super::types::{ApiError, Page, Reply, Request, TunnelOrSessionId, VERSION, VersionedRequest};
 use super::why_report::TraceLine;
 use super::{Listener, OperatorAction, RequestOptions, audit};
 
@@ -138,7 +138,7 @@ async fn refuse_connection(stream: UnixStream) {
     );
     let mut writer = ReplyWriter::new(writer);
     // Ignore errors, because the client may already have disconnected.
-    let _ = writer.send(&Reply::Error(ApiError::new(ErrorCode::Unavailable, message))).await;
+    let _ = writer.send(&Reply::Error(ApiError::unavailable(message))).await;
     let _ = writer.flush().await;
 }
 
@@ -201,25 +201,24 @@ async fn admit(line: &[u8], oversized: bool, backend: &impl ApiBackend) -> Resul
 }
 
 fn parse_request(line: &[u8], oversized: bool) -> Result<Request, ApiError> {
-    let bad = |message: String| ApiError::new(ErrorCode::BadRequest, message);
     if oversized {
-        return Err(bad(format!("a request can be at most {MAX_REQUEST} bytes long")));
+        return Err(ApiError::bad_request(format!("a request can be at most {MAX_REQUEST} bytes long")));
     }
     // Check the version first, because a request of another version may have a different structure.
     #[derive(serde::Deserialize)]
     struct RequestVersion {
         version: u32,
     }
-    let RequestVersion { version } =
-        serde_json::from_slice(line).map_err(|error| bad(format!("invalid request: {error}")))?;
+    let RequestVersion { version } = serde_json::from_slice(line)
+        .map_err(|error| ApiError::bad_request(format!("invalid request: {error}")))?;
     if version != VERSION {
-        return Err(bad(format!(
+        return Err(ApiError::bad_request(format!(
             "the request uses API version {version}, but this node supports version {VERSION}; use the same \
              holdfast binary as the running daemon"
         )));
     }
-    let envelope: VersionedRequest =
-        serde_json::from_slice(line).map_err(|error| bad(format!("invalid request: {error}")))?;
+    let envelope: VersionedRequest = serde_json::from_slice(line)
+        .map_err(|error| ApiError::bad_request(format!("invalid request: {error}")))?;
     Ok(envelope.request)
 }
 

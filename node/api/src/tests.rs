@@ -67,16 +67,14 @@ impl ApiBackend for FakeBackend {
                 Reply::Disconnected { sessions: 2 }
             }
             Request::Disconnect { id, .. } => {
-                return Err(ApiError::new(ErrorCode::NotFound, format!("there is no session {id}")));
+                return Err(ApiError::not_found(format!("there is no session {id}")));
             }
             Request::Shutdown { .. } => Reply::ShuttingDown { sessions: SESSIONS.into() },
             Request::Reload => Reply::Reloaded(ReloadReport {
-                effects: Vec::new(),
                 applied: vec!["user a: added".to_owned()],
-                needs_restart: Vec::new(),
-                warnings: Vec::new(),
+                ..ReloadReport::default()
             }),
-            _ => return Err(ApiError::new(ErrorCode::Unavailable, "still starting")),
+            _ => return Err(ApiError::unavailable("still starting")),
         };
         Ok(reply.into())
     }

@@ -367,6 +367,18 @@ impl ApiError {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
+
+    pub fn bad_request(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::BadRequest, message)
+    }
+
+    pub fn not_found(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::NotFound, message)
+    }
+
+    pub fn unavailable(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Unavailable, message)
+    }
 }
 
 impl TunnelOrSessionId {
@@ -469,7 +481,7 @@ mod tests {
             })),
             Reply::Disconnected { sessions: 3 },
             Reply::End { count: 7 },
-            Reply::Error(ApiError::new(ErrorCode::NotFound, "no tunnel 7")),
+            Reply::Error(ApiError::not_found("no tunnel 7")),
         ];
         for reply in replies {
             let text = serde_json::to_string(&reply).unwrap();

@@ -204,7 +204,7 @@ impl NodeBackend {
 
     pub(crate) fn member_rpc(&self) -> Result<Arc<super::cluster::member_rpc::MemberRpc>, ApiError> {
         let members = self.process.finalization.members();
-        members.ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "this node is starting or stopping"))
+        members.ok_or_else(|| ApiError::unavailable("this node is starting or stopping"))
     }
 
     async fn query_table<R: Send + 'static>(
@@ -214,9 +214,7 @@ impl NodeBackend {
         let answer =
             frozen_queries::unless_hung(&self.process, self.shared.table.ask_soon(read)).await.flatten();
         frozen_queries::refuse_if_frozen(&self.shared)?;
-        answer.ok_or_else(|| {
-            ApiError::new(ErrorCode::Unavailable, "the session table is not responding; try again")
-        })
+        answer.ok_or_else(table_not_responding)
     }
 
     /// Returns the session table's two clocks in milliseconds: without and with the time in which the cluster
@@ -413,17 +411,13 @@ impl NodeBackend {
     }
 
     /// Returns the subscribers that held an address at a given time.
-    pub async fn holder(&self, address: IpAddr, at_unix_s: u64) -> Result<HolderReport, ApiError> {
-        why::holder(&self.shared, &self.process, (address, None), at_unix_s, None).await
-    }
-
-    pub async fn holder_in_vrf(
+    pub async fn holder(
         &self,
         address: IpAddr,
-        vrf: String,
+        vrf: Option<String>,
         at_unix_s: u64,
     ) -> Result<HolderReport, ApiError> {
-        why::holder(&self.shared, &self.process, (address, Some(vrf)), at_unix_s, None).await
+        why::holder(&self.shared, &self.process, (address, vrf), at_unix_s, None).await
     }
 
     /// Returns the measurements of a line or LAC for the last `seconds`.
@@ -473,8 +467,7 @@ impl NodeBackend {
         let shared = &self.shared;
         frozen_queries::refuse_if_frozen(shared)?;
         disconnect::wait_if_unknown(shared, id).await;
-        let missing =
-            || ApiError::new(ErrorCode::NotFound, format!("{id} does not exist; see \"holdfast sessions\""));
+        let missing = || ApiError::not_found(format!("{id} does not exist; see \"holdfast sessions\""));
         let sessions = match id {
             TunnelOrSessionId::Session(tunnel, session) => {
                 shared.directory.session(tunnel, session).ok_or_else(missing)?;
@@ -503,12 +496,8 @@ impl NodeBackend {
         }
         let why = if disconnect { StopReason::Disconnect } else { StopReason::Keep };
         let sent = self.stop.send(why).await;
-        sent.map_err(|_| ApiError::new(ErrorCode::Unavailable, shutdown::ALREADY_STOPPING))?;
+        sent.map_err(|_| ApiError::unavailable(shutdown::ALREADY_STOPPING))?;
         Ok(self.shared.directory.sessions() as u64)
-    }
-
-    pub async fn reload(&self) -> Result<ReloadReport, ApiError> {
-        self.reload_on_request().await
     }
 
     pub async fn cluster(&self, operation: ClusterOperation) -> Result<ClusterStatus, ApiError> {
@@ -545,7 +534,7 @@ impl NodeBackend {
     async fn inject(&self, fault: InjectedFault) -> Result<(), ApiError> {
         let shared = &self.shared;
         require_fault_injection(&self.process)?;
-        let missing = || ApiError::new(ErrorCode::NotFound, "no such actor");
+        let missing = || ApiError::not_found("no such actor");
         match fault {
             InjectedFault::LoseRateLimit(id) => {
                 forwarding_audit::lose_rate_limit(shared, id).ok_or_else(missing)?
@@ -576,4 +565,14 @@ impl NodeBackend {
 fn require_fault_injection(process: &ProcessState) -> Result<(), ApiError> {
     let text = "fault injection is disabled: start the node with HOLDFAST_FAULT_INJECTION set";
     process.fault_injection.ok_or_else(|| ApiError::new(ErrorCode::NotAllowed, text))
+}
+
+pub(crate) fn table_not_responding() -> ApiError {
+    ApiError::unavailable("the session table is not responding; try again")
+}
+
+/// Returns the session with this ID. The ID of a tunnel finds nothing.
+pub(crate) fn find_session(shared: &NodeHandles, id: TunnelOrSessionId) -> Option<FoundSession> {
+    let TunnelOrSessionId::Session(tunnel, session) = id else { return None };
+    Some(((tunnel, session), shared.directory.session(tunnel, session)?.row))
 }

@@ -14,3 +14,12 @@ pub(crate) mod pseudowire_failover;
 pub mod rolling_restart;
 pub(super) mod status;
 pub(crate) mod witness_role;
+
+use tokio::time::{Duration, Instant, sleep};
+
+/// Checks `holds` every `interval`, until it is true or the deadline has passed.
+async fn poll_until(deadline: Instant, interval: Duration, holds: impl Fn() -> bool) {
+    while !holds() && Instant::now() < deadline {
+        sleep(interval).await;
+    }
+}

@@ -88,10 +88,9 @@ impl NodeBackend {
 
     pub async fn give_intercept(&self, new: NewIntercept, by: &str) -> Result<Vec<InterceptOrder>, ApiError> {
         let (shared, now) = (self.shared.clone(), clock::unix().as_secs());
-        let bad = |text: String| ApiError::new(ErrorCode::BadRequest, text);
         let id = new.id;
         if new.until_unix_s.is_some_and(|until| until <= now) {
-            return Err(bad("the end of the order has passed; give a later one".into()));
+            return Err(ApiError::bad_request("the end of the order has passed; give a later one"));
         }
         let order = Intercept {
             id,
@@ -101,7 +100,8 @@ impl NodeBackend {
             given_unix_s: now,
             ..Intercept::default()
         };
-        check(&order, &shared.config.load(), shared.table.published().version()).map_err(bad)?;
+        check(&order, &shared.config.load(), shared.table.published().version())
+            .map_err(ApiError::bad_request)?;
         if !self.current_intercepts(id).await?.is_empty() {
             let text =
                 format!("an order with the ID {id} is in force; use another ID, or end that order first");
@@ -116,7 +116,7 @@ impl NodeBackend {
         let orders = self.current_intercepts(id).await?;
         if orders.is_empty() {
             let text = format!("no order with the ID {id} is in force; see \"holdfast intercept list\"");
-            return Err(ApiError::new(ErrorCode::NotFound, text));
+            return Err(ApiError::not_found(text));
         }
         let ended = self.intercepts(Some(id)).await?;
         for order in orders {
@@ -183,7 +183,7 @@ impl NodeBackend {
     async fn current_intercepts(&self, id: u32) -> Result<Vec<Intercept>, ApiError> {
         if !catch_up::wait(&self.shared.table, Instant::now() + CATCH_UP_TIMEOUT).await {
             let text = "this node has no contact with a quorum; try another member";
-            return Err(ApiError::new(ErrorCode::Unavailable, text));
+            return Err(ApiError::unavailable(text));
         }
         Ok(self
             .shared

@@ -84,10 +84,7 @@ pub(crate) async fn of_this_node(
     let count_limit = || backend.shared.metrics.count(Counter::SupportBundlesLimited);
     let permit = Arc::new(COLLECTIONS.try_acquire().map_err(|_| {
         count_limit();
-        ApiError::new(
-            ErrorCode::Unavailable,
-            "the node is still collecting earlier support bundles; try again",
-        )
+        ApiError::unavailable("the node is still collecting earlier support bundles; try again")
     })?);
     let config = backend.shared.config.load_full();
     let bird = config.anycast.as_ref().and_then(|anycast| Some(anycast.speaker()?.to_owned()));

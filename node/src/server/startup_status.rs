@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use holdfast_api::{
-    Answer, ApiBackend, ApiError, ClusterOperation, ErrorCode, Listener, OperatorAction, Reply, Request,
-    TableFailure, TunnelOrSessionId,
+    Answer, ApiBackend, ApiError, ClusterOperation, Listener, OperatorAction, Reply, Request, TableFailure,
+    TunnelOrSessionId,
 };
 use holdfast_cluster::NodeId;
 use holdfast_config::Config;
@@ -29,7 +29,7 @@ const STARTUP_GRACE: Duration = Duration::from_secs(5);
 const FAILURE_EXIT_DELAY: Duration = Duration::from_secs(5);
 
 /// Tracks what a starting node is waiting for.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct StartupStatus {
     node: NodeId,
     message: ArcSwapOption<String>,
@@ -41,14 +41,7 @@ pub(crate) struct StartupStatus {
 
 impl StartupStatus {
     pub(super) fn new(node: NodeId) -> Self {
-        Self {
-            node,
-            message: ArcSwapOption::empty(),
-            members: OnceLock::new(),
-            loaded: OnceLock::new(),
-            failure: OnceLock::new(),
-            timeline: OnceLock::new(),
-        }
+        Self { node, ..Self::default() }
     }
 
     /// Sets and logs the reason for waiting. With `None`, the reason is derived from the state of the
@@ -199,7 +192,7 @@ impl ApiBackend for StartupCommandHandler {
             {
                 Reply::Cluster(Box::new(PromotionCandidate { config, members, table }.promote(force).await?))
             }
-            _ => return Err(ApiError::new(ErrorCode::Unavailable, self.0.text())),
+            _ => return Err(ApiError::unavailable(self.0.text())),
         };
         Ok(reply.into())
     }

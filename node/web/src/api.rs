@@ -100,8 +100,7 @@ pub(crate) fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         }
     };
     let wrong_method = async || {
-        let error =
-            ApiError::new(ErrorCode::BadRequest, "this route has other methods; see the header Allow");
+        let error = ApiError::bad_request("this route has other methods; see the header Allow");
         (StatusCode::METHOD_NOT_ALLOWED, Json(error))
     };
     let unknown = async || {

@@ -135,10 +135,7 @@ impl BulkDisconnect {
                 (Request::Sessions { user: None }, select_tunnels(name, established(node).await?)?)
             }
             Scope::Selection(selection) if selection.is_empty() => {
-                return Err(ApiError::new(
-                    ErrorCode::BadRequest,
-                    "the selection is empty; give at least one condition",
-                ));
+                return Err(ApiError::bad_request("the selection is empty; give at least one condition"));
             }
             Scope::Selection(selection) => (
                 Request::Select { selection: (**selection).clone() },
@@ -286,10 +283,7 @@ fn select_tunnels(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<Tunn
         (of_profile.clone(), format!("all LACs that match [[lac]] \"{name}\"")),
     ];
     let Some((chosen, what)) = kinds.into_iter().find(|(ids, _)| !ids.is_empty()) else {
-        return Err(ApiError::new(
-            ErrorCode::NotFound,
-            names::printable(&unknown_lac_message(name, &tunnels)),
-        ));
+        return Err(ApiError::not_found(names::printable(&unknown_lac_message(name, &tunnels))));
     };
     let others = of_profile.difference(&chosen).count() as u64;
     let others = match others {

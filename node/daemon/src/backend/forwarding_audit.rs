@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_aaa::Filters;
-use holdfast_api::{ApiError, ErrorCode, Reply, TunnelOrSessionId};
+use holdfast_api::{ApiError, Reply, TunnelOrSessionId};
 use holdfast_cluster::Table;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::TableUpdate;
@@ -16,8 +16,7 @@ use crate::queries::why::blocking;
 /// Works on a copy of the rows, because a table thread that is busy for so long would cause a failover.
 pub(super) async fn run(shared: Arc<NodeHandles>, filters: Arc<Filters>) -> Result<Reply, ApiError> {
     let rows = shared.table.peek(Table::clone).await;
-    let rows =
-        rows.ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "the session table does not answer"))?;
+    let rows = rows.ok_or_else(|| ApiError::unavailable("the session table does not answer"))?;
     blocking(move || {
         // The maps of a node that has just started would otherwise be left out.
         if let Some(fast) = shared.dataplane.fast() {

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use holdfast_api::server::ITEMS_PER_PAGE;
 use holdfast_api::{
-    Answer, ApiBackend, ApiError, ErrorCode, InterceptOperation, OperatorAction, Reply, Request,
-    TunnelOrSessionId,
+    Answer, ApiBackend, ApiError, InterceptOperation, OperatorAction, Reply, Request, TunnelOrSessionId,
 };
 use holdfast_telemetry::names;
 
-use super::NodeBackend;
+use super::{NodeBackend, find_session};
 use crate::commands::shutdown;
 
 impl ApiBackend for NodeBackend {
@@ -60,10 +59,10 @@ impl ApiBackend for NodeBackend {
             Request::Status { counters } => Reply::Status(Box::new(self.status(counters).await?)).into(),
             Request::Why { who, all } => Reply::Why(Box::new(self.why(&who, all).await?)).into(),
             Request::Holder { address, at_unix_s } => {
-                Reply::Holder(Box::new(self.holder(address, at_unix_s).await?)).into()
+                Reply::Holder(Box::new(self.holder(address, None, at_unix_s).await?)).into()
             }
             Request::HolderInVrf { address, vrf, at_unix_s } => {
-                Reply::Holder(Box::new(self.holder_in_vrf(address, vrf, at_unix_s).await?)).into()
+                Reply::Holder(Box::new(self.holder(address, Some(vrf), at_unix_s).await?)).into()
             }
             Request::Series { of, seconds } => {
                 Reply::Series(Box::new(self.series(of, seconds).await?)).into()
@@ -73,16 +72,10 @@ impl ApiBackend for NodeBackend {
                 Reply::SupportFacts(Box::new(self.support_facts(node, personal_data).await?)).into()
             }
             Request::Forget { user } => self.forget(&user).await?.into(),
-            Request::Disconnect {
-                id: id @ TunnelOrSessionId::Session(tunnel, session),
-                acct_session_id: Some(listed),
-            } if self
-                .shared
-                .directory
-                .session(tunnel, session)
-                .is_some_and(|it| it.row.acct_session_id != listed) =>
+            Request::Disconnect { id, acct_session_id: Some(listed) }
+                if find_session(&self.shared, id).is_some_and(|(_, row)| row.acct_session_id != listed) =>
             {
-                return Err(ApiError::new(ErrorCode::NotFound, format!("{id} is another session by now")));
+                return Err(ApiError::not_found(format!("{id} is another session by now")));
             }
             Request::Disconnect { id, .. } => {
                 Reply::Disconnected { sessions: self.disconnect(id).await? }.into()
@@ -90,7 +83,7 @@ impl ApiBackend for NodeBackend {
             Request::Shutdown { disconnect } => {
                 Reply::ShuttingDown { sessions: self.shutdown(disconnect).await? }.into()
             }
-            Request::Reload => Reply::Reloaded(self.reload().await?).into(),
+            Request::Reload => Reply::Reloaded(self.reload_on_request().await?).into(),
             Request::Configuration { operation } => self.configuration(operation).await?.into(),
             Request::Cluster { operation } => Reply::Cluster(Box::new(self.cluster(operation).await?)).into(),
             Request::Finalize => Reply::Finalized(self.finalize().await?).into(),
@@ -108,7 +101,7 @@ impl ApiBackend for NodeBackend {
 
     async fn disconnect_outcome(&self) -> Result<(), ApiError> {
         let outcome = self.shared.table.published().accounting.at_shutdown.wait().await;
-        outcome.clone().map_err(|left| ApiError::new(ErrorCode::Unavailable, left))
+        outcome.clone().map_err(ApiError::unavailable)
     }
 
     fn record_action(&self, action: OperatorAction, failure: Option<&ApiError>) {
@@ -116,9 +109,7 @@ impl ApiBackend for NodeBackend {
     }
 
     fn user_of(&self, id: TunnelOrSessionId) -> Option<String> {
-        let TunnelOrSessionId::Session(tunnel, session) = id else {
-            return None;
-        };
-        self.shared.directory.session(tunnel, session)?.row.user().map(names::text)
+        let (_, row) = find_session(&self.shared, id)?;
+        row.user().map(names::text)
     }
 }

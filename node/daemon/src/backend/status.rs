@@ -74,6 +74,7 @@ pub(crate) fn update_limit_usage(shared: &NodeHandles) {
 }
 
 /// The numbers of tunnels and sessions in each state.
+#[derive(Default)]
 pub(super) struct StateCounts {
     pub(super) tunnels: BTreeMap<&'static str, u64>,
     pub(super) sessions: BTreeMap<&'static str, u64>,
@@ -83,12 +84,7 @@ pub(super) struct StateCounts {
 
 impl StateCounts {
     pub(super) fn from_directory(directory: &TunnelSessionIndex) -> Self {
-        let mut census = Self {
-            tunnels: BTreeMap::new(),
-            sessions: BTreeMap::new(),
-            tunnel_ids: Vec::new(),
-            session_tunnels: Vec::new(),
-        };
+        let mut census = Self::default();
         directory.for_each_tunnel(|id, facts| {
             *census.tunnels.entry(tunnel_state(facts.state)).or_default() += 1;
             if facts.state != TunnelState::Closed {

@@ -17,6 +17,8 @@ use holdfast_table::TableHandle;
 use tokio::time::{Instant, sleep};
 
 use super::drain_and_rebalance::move_groups;
+use super::poll_until;
+use crate::backend::table_not_responding;
 
 /// The time limit for one membership change, even if the client would wait longer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -52,7 +54,7 @@ pub async fn add(
                 "node {node} is still receiving the session table and is not a voter yet; check \"holdfast \
                  cluster status\" and run the command again"
             );
-            return Err(ApiError::new(ErrorCode::Unavailable, text));
+            return Err(ApiError::unavailable(text));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -60,13 +62,9 @@ pub async fn add(
     wait_for_voters(shared, members, until).await?;
     // Wait until the node can own groups, so that a rebalance can follow immediately. If it stays
     // unresponsive or has no routes, `cluster status` shows that.
-    while !members.is_alive(node) && Instant::now() < until {
-        sleep(POLL_INTERVAL).await;
-    }
+    poll_until(until, POLL_INTERVAL, || members.is_alive(node)).await;
     let until = until.min(Instant::now() + REACHABILITY_TIMEOUT);
-    while members.reachability(node).surely() != Extent::Whole && Instant::now() < until {
-        sleep(POLL_INTERVAL).await;
-    }
+    poll_until(until, POLL_INTERVAL, || members.reachability(node).surely() == Extent::Whole).await;
     Ok(())
 }
 
@@ -82,7 +80,7 @@ pub async fn remove(
     if !group.contains(node) {
         wait_for_voters(shared, members, given_up.min(Instant::now() + CHANGE_TIMEOUT)).await?;
         let text = format!("node {node} is not a member");
-        return Err(ApiError::new(ErrorCode::NotFound, text));
+        return Err(ApiError::not_found(text));
     }
     check_quorum_remains(members, &group, node)?;
     let moved = move_groups(shared, members, ClusterOperation::Remove { node }).await?;
@@ -124,14 +122,10 @@ pub async fn transfer_leadership(shared: &NodeHandles) -> Option<NodeId> {
             return None;
         }
         let attempt = Instant::now() + LEADERSHIP_TRANSFER_TIMEOUT / 4;
-        while table.published().leads() && Instant::now() < attempt {
-            sleep(POLL_INTERVAL).await;
-        }
+        poll_until(attempt, POLL_INTERVAL, || !table.published().leads()).await;
     }
     // This node is a follower now, but may not have learned the new leader's ID yet.
-    while table.published().status().leader_id == NodeId::NONE && Instant::now() < until {
-        sleep(POLL_INTERVAL).await;
-    }
+    poll_until(until, POLL_INTERVAL, || table.published().status().leader_id != NodeId::NONE).await;
     Some(table.published().status().leader_id).filter(|leader| *leader != NodeId::NONE)
 }
 
@@ -142,11 +136,11 @@ fn check_can_join(shared: &NodeHandles, members: &Members, node: NodeId) -> Resu
             "no [[member]] has the ID {node}: add it to the configuration file of every member, run \
              \"holdfast reload\" on each, then run this command again"
         );
-        return Err(ApiError::new(ErrorCode::NotFound, text));
+        return Err(ApiError::not_found(text));
     }
     if !members.peers().connected().contains(&node) {
         let text = format!("node {node} is unreachable: start it with [cluster] join = true");
-        return Err(ApiError::new(ErrorCode::Unavailable, text));
+        return Err(ApiError::unavailable(text));
     }
     let differences = members.agreements().differences(node);
     match differences.iter().find(|difference| difference.is_grave()) {
@@ -199,12 +193,12 @@ async fn change(
         if Instant::now() > until {
             let text = "the membership change timed out; check \"holdfast cluster status\" and run the \
                  command again";
-            return Err(ApiError::new(ErrorCode::Unavailable, text));
+            return Err(ApiError::unavailable(text));
         }
         let proposed = shared.table.steer(move |replica| replica.propose_members(&[change])).await;
         match proposed {
             Some(Ok(()) | Err(MembersError::Busy | MembersError::Unchanged)) => sleep(POLL_INTERVAL).await,
-            Some(Err(error)) => return Err(ApiError::new(ErrorCode::Unavailable, error.to_string())),
+            Some(Err(error)) => return Err(ApiError::unavailable(error.to_string())),
             None => return Err(table_not_responding()),
         }
     }
@@ -226,14 +220,10 @@ async fn wait_for_voters(shared: &NodeHandles, members: &Members, until: Instant
                 "node {voter} has not applied the last membership change yet; keep all nodes running, check \
                  \"holdfast cluster status\" and run the command again"
             );
-            return Err(ApiError::new(ErrorCode::Unavailable, text));
+            return Err(ApiError::unavailable(text));
         }
         sleep(POLL_INTERVAL).await;
     }
-}
-
-fn table_not_responding() -> ApiError {
-    ApiError::new(ErrorCode::Unavailable, "the session table is not responding; try again")
 }
 
 async fn has_caught_up(table: &TableHandle, node: NodeId) -> bool {

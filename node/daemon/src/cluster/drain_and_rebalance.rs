@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_api::{ApiError, ClusterOperation, ClusterStatus, Condition, ConditionCode, ErrorCode};
+use holdfast_api::{ApiError, ClusterOperation, ClusterStatus, Condition, ConditionCode};
 use holdfast_cluster::commands::Command;
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::table::GroupAssignment;
@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::handover::Share;
-use super::{frozen_queries, handover, leader_commands, maintenance, rolling_restart, status};
+use super::{frozen_queries, handover, leader_commands, maintenance, poll_until, rolling_restart, status};
 use crate::backend::ProcessState;
 use crate::commands::shutdown;
 use crate::recovery::promotion::PromotionCandidate;
@@ -43,8 +43,7 @@ pub(crate) async fn execute(
     operation: ClusterOperation,
 ) -> Result<ClusterStatus, ApiError> {
     let Some(members) = &shared.members else {
-        return Err(ApiError::new(
-            ErrorCode::NotFound,
+        return Err(ApiError::not_found(
             "this is a standalone node: its configuration has no [cluster] section",
         ));
     };
@@ -77,7 +76,7 @@ pub(crate) async fn execute(
         ClusterOperation::EndMaintenance { node } => maintenance::end(shared, members, node).await?,
         ClusterOperation::Undrain { node } if shared.table.published().is_in_maintenance(node) => {
             let text = MissingCapability::Maintenance.text(format_args!("node {node}"));
-            return Err(ApiError::new(ErrorCode::Unavailable, text));
+            return Err(ApiError::unavailable(text));
         }
         ClusterOperation::Drain { .. } | ClusterOperation::Undrain { .. } => {
             move_groups(shared, members, operation).await?
@@ -109,9 +108,7 @@ async fn rebalance(
     let (until, before) = (Instant::now() + ELIGIBILITY_TIMEOUT, Vec::from_iter(owners()));
     loop {
         // Moves without a member would take away the groups that it has.
-        while !ineligible_members(shared, members).is_empty() && Instant::now() < until {
-            sleep(POLL_INTERVAL).await;
-        }
+        poll_until(until, POLL_INTERVAL, || ineligible_members(shared, members).is_empty()).await;
         move_groups(shared, members, ClusterOperation::Rebalance).await?;
         let short = plan(shared, members, ClusterOperation::Rebalance)?.into_keys();
         *warnings = ineligible_members(shared, members);
@@ -146,12 +143,11 @@ pub(crate) async fn revoke(
     certificate: &str,
     node: NodeId,
 ) -> Result<ClusterStatus, ApiError> {
-    let bad = |text: &str| ApiError::new(ErrorCode::BadRequest, text);
-    let revocation =
-        Revocation { certificate: certificate.parse().map_err(bad)?, node, since: clock::unix().as_secs() };
+    let certificate = certificate.parse().map_err(ApiError::bad_request)?;
+    let revocation = Revocation { certificate, node, since: clock::unix().as_secs() };
     if let Some(members) = &shared.members {
         let revoked = members.peers().revoke(revocation);
-        revoked.map_err(|error| ApiError::new(ErrorCode::Unavailable, error.to_string()))?;
+        revoked.map_err(|error| ApiError::unavailable(error.to_string()))?;
     }
     execute(shared, process, ClusterOperation::Show).await
 }
@@ -183,7 +179,7 @@ pub(crate) async fn move_first_share(shared: &NodeHandles, members: &Members) ->
     let share = Share { node, among: RebalanceScope::AllMembers };
     let moves = share.missing(shared, members);
     match (is_voter, moves.is_empty()) {
-        (false, _) => Err(ApiError::new(ErrorCode::Unavailable, "this node is not a voter yet")),
+        (false, _) => Err(ApiError::unavailable("this node is not a voter yet")),
         (true, true) => Ok(0),
         (true, false) => {
             eligible_owners(members, None, Some(node))?;
@@ -198,7 +194,7 @@ fn plan(
     members: &Members,
     operation: ClusterOperation,
 ) -> Result<BTreeMap<NodeId, Vec<u32>>, ApiError> {
-    let (from, to): (Option<NodeId>, Option<NodeId>) = match operation {
+    let (from, to) = match operation {
         ClusterOperation::Drain { node } | ClusterOperation::Remove { node } => {
             (Some(require_member(shared, members, node)?), None)
         }
@@ -229,21 +225,21 @@ fn eligible_owners(
             "node {to} cannot own tunnel groups: it is a witness, is not a voter, is stopping or is \
              unresponsive"
         );
-        return Err(ApiError::new(ErrorCode::Unavailable, text));
+        return Err(ApiError::unavailable(text));
     }
     let owners = members.eligible_owners(from);
     if let Some(to) = to.filter(|to| members.is_full(*to) && !owners.contains(to)) {
         let text = format!("the disk of node {to} is full; free some space on that node first");
-        return Err(ApiError::new(ErrorCode::Unavailable, text));
+        return Err(ApiError::unavailable(text));
     }
     if let Some(to) = to.filter(|to| members.health(*to).is_sick() && !owners.contains(to)) {
         let text = format!("node {to} is stalling; see \"holdfast cluster status\"");
-        return Err(ApiError::new(ErrorCode::Unavailable, text));
+        return Err(ApiError::unavailable(text));
     }
     if let Some(to) = to.filter(|to| members.is_unfit(*to) && !owners.contains(to))
         && let Some(missing) = members.lacks(to).first()
     {
-        return Err(ApiError::new(ErrorCode::Unavailable, missing.text(format_args!("node {to}"))));
+        return Err(ApiError::unavailable(missing.text(format_args!("node {to}"))));
     }
     if let Some(to) = to.filter(|to| !owners.contains(to)) {
         let text = match (members.reachability(to).lacs.is_sure(), members.reachability(to).core.is_sure()) {
@@ -254,11 +250,11 @@ fn eligible_owners(
             "node {to} has no route to {text}, or the route returned only seconds ago, while other nodes \
              have routes to both the LACs and the core; see \"holdfast cluster status\""
         );
-        return Err(ApiError::new(ErrorCode::Unavailable, text));
+        return Err(ApiError::unavailable(text));
     }
     if owners.is_empty() {
         let text = "no other node is available to take over the tunnel groups";
-        return Err(ApiError::new(ErrorCode::Unavailable, text));
+        return Err(ApiError::unavailable(text));
     }
     Ok(owners)
 }
@@ -279,9 +275,7 @@ pub(super) fn require_member(
 ) -> Result<NodeId, ApiError> {
     let config = shared.config.load();
     let is_member = config.has_member(node) || members.group().contains(node);
-    is_member
-        .then_some(node)
-        .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("no [[member]] has the ID {node}")))
+    is_member.then_some(node).ok_or_else(|| ApiError::not_found(format!("no [[member]] has the ID {node}")))
 }
 
 /// Proposes a command to the table, and waits for the result.
@@ -290,11 +284,8 @@ pub(crate) async fn propose(shared: &NodeHandles, command: impl Into<Command>) -
     shared.table.propose(ProposalReplyTarget::Waiter(waiter), command);
     match timeout(MOVE_TIMEOUT, result).await {
         Ok(Ok(ApplyResult::Accepted { .. })) => Ok(()),
-        Ok(Ok(ApplyResult::Refused(refusal))) => {
-            Err(ApiError::new(ErrorCode::Unavailable, refusal.to_string()))
-        }
-        Ok(Err(_)) | Err(_) => Err(ApiError::new(
-            ErrorCode::Unavailable,
+        Ok(Ok(ApplyResult::Refused(refusal))) => Err(ApiError::unavailable(refusal.to_string())),
+        Ok(Err(_)) | Err(_) => Err(ApiError::unavailable(
             "the change was not committed in time, but may still take effect: the cluster has no quorum, or the \
              leader has just changed; try again",
         )),

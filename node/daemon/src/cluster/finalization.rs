@@ -278,7 +278,7 @@ async fn raise_table_version(backend: &NodeBackend, cause: &str) -> Result<(), A
     let Ok(Ok(ApplyResult::Accepted { .. })) = timeout(COMMIT_TIMEOUT, result).await else {
         let text = "the finalization was not confirmed in time, but may still take effect; do not roll back until \
                     \"holdfast status\" on the leader shows the outcome";
-        return Err(ApiError::new(ErrorCode::Unavailable, text));
+        return Err(ApiError::unavailable(text));
     };
     if backend.process.finalization.state().stored.is_founder {
         return Ok(());

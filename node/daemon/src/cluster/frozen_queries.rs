@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::watchers::frozen_member_poll::text;
 use holdfast_api::{
-    ApiError, Condition, ConditionCode, ErrorCode, NodeStatus, TableFailure, TunnelInfo, TunnelOrSessionId,
+    ApiError, Condition, ConditionCode, NodeStatus, TableFailure, TunnelInfo, TunnelOrSessionId,
 };
 use holdfast_cluster::liveness::Health;
 use holdfast_cluster::{Initiator, NodeId};
@@ -39,7 +39,7 @@ pub(crate) async fn unless_hung<T>(process: &ProcessState, work: impl Future<Out
 /// Returns an error if the session table has failed. Commands that need the table call this first.
 pub(crate) fn refuse_if_frozen(common: &RuntimeHandles) -> Result<(), ApiError> {
     match common.table.published().frozen() {
-        Some(failure) => Err(ApiError::new(ErrorCode::Unavailable, text(failure))),
+        Some(failure) => Err(ApiError::unavailable(text(failure))),
         None => Ok(()),
     }
 }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::{ApiError, ClusterOperation, ClusterStatus, ErrorCode};
+use holdfast_api::{ApiError, ClusterOperation, ClusterStatus};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
 use holdfast_control::actors::context::NodeHandles;
@@ -31,8 +31,8 @@ use holdfast_telemetry::metrics::Counter;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep};
 
-use super::add_and_remove;
 use super::drain_and_rebalance::{propose, shares};
+use super::{add_and_remove, poll_until};
 pub use when_stopping::hand_over_all_groups;
 
 const TASK: Task = Task::essential("handovers");
@@ -200,7 +200,7 @@ fn stopped_meanwhile(node: NodeId) -> ApiError {
     let text = format!(
         "node {node}, which was chosen to take over tunnel groups, is stopping or unresponsive; run the command again"
     );
-    ApiError::new(ErrorCode::Unavailable, text)
+    ApiError::unavailable(text)
 }
 
 /// Makes a drained node transfer the leadership, if it is the leader.
@@ -215,9 +215,7 @@ async fn transfer_leadership_from(shared: &NodeHandles, members: &Members, drain
     members.peers().send(drained, Frame::Message(HandoverMessage::HandOver(request).encode()));
     let until = Instant::now() + LEADERSHIP_TRANSFER_TIMEOUT;
     let is_settled = || ![drained, NodeId::NONE].contains(&shared.table.published().status().leader_id);
-    while !is_settled() && Instant::now() < until {
-        sleep(POLL_INTERVAL).await;
-    }
+    poll_until(until, POLL_INTERVAL, is_settled).await;
 }
 
 async fn transfer_own_leadership(shared: &NodeHandles) {
@@ -244,7 +242,7 @@ async fn hand_over(shared: &NodeHandles, wanted: PlannedOwners) {
         let now = clock::since_boot();
         let newly = handover.handle_look(now, is_here, is_busy);
         claims.set_phases(handover.phases(now));
-        count_interrupted_groups(shared, newly.iter().filter(|group| is_busy(**group)).count());
+        shared.metrics.add(Counter::GroupsCut, newly.iter().filter(|group| is_busy(**group)).count() as u64);
         if handover.is_done() || handover.is_in_vain(now) {
             break;
         }
@@ -297,19 +295,9 @@ fn successors(shared: &NodeHandles, members: &Members) -> Vec<NodeId> {
     members.eligible_owners(Some(shared.table.published().me()))
 }
 
-fn count_interrupted_groups(shared: &NodeHandles, groups: usize) {
-    for _ in 0..groups {
-        shared.metrics.count(Counter::GroupsCut);
-    }
-}
-
 fn report_handover_result(shared: &NodeHandles, moved: usize, kept: usize) {
-    for _ in 0..moved {
-        shared.metrics.count(Counter::GroupsHandedOver);
-    }
-    for _ in 0..kept {
-        shared.metrics.count(Counter::GroupsKept);
-    }
+    shared.metrics.add(Counter::GroupsHandedOver, moved as u64);
+    shared.metrics.add(Counter::GroupsKept, kept as u64);
     match kept {
         0 => tracing::info!(groups = moved, "tunnel groups handed over"),
         _ => tracing::warn!(

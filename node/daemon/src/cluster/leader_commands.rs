@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::{ApiError, ClusterOperation, ErrorCode};
+use holdfast_api::{ApiError, ClusterOperation};
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::tasks::Task;
@@ -52,8 +52,7 @@ pub(crate) async fn execute_on_leader(
             LeaderCommandOutcome::HandedOver { groups_moved } => moved += groups_moved,
         }
     }
-    Err(ApiError::new(
-        ErrorCode::Unavailable,
+    Err(ApiError::unavailable(
         "the membership was not changed because the leader keeps changing; run the command again",
     ))
 }
@@ -116,13 +115,13 @@ async fn execute_forwarded(
     );
     if !is_for_leader {
         let text = "this command cannot be forwarded to the leader";
-        return Err(ApiError::new(ErrorCode::BadRequest, text));
+        return Err(ApiError::bad_request(text));
     }
     let leader = wait_for_leader(shared).await?;
     if leader != shared.config.load().node.id {
         let text =
             format!("nothing was done: node {leader} has just become the leader; run the command again");
-        return Err(ApiError::new(ErrorCode::Unavailable, text));
+        return Err(ApiError::unavailable(text));
     }
     check_deadline(&shared.metrics, until)?;
     execute(shared, members, operation, until).await
@@ -136,7 +135,7 @@ fn check_deadline(metrics: &Metrics, until: Instant) -> Result<(), ApiError> {
     let text =
         "nothing was done: the command timed out before the leader could start it; run the command again";
     tracing::warn!("dropped a cluster command from another node: {text}");
-    Err(ApiError::new(ErrorCode::Unavailable, text))
+    Err(ApiError::unavailable(text))
 }
 
 async fn execute(
@@ -146,17 +145,14 @@ async fn execute(
     until: Instant,
 ) -> Result<LeaderCommandOutcome, ApiError> {
     match operation {
-        ClusterOperation::Add { node } => {
-            add_and_remove::add(shared, members, node, until).await?;
-            Ok(LeaderCommandOutcome::Done { groups_moved: 0 })
+        ClusterOperation::Add { node } => add_and_remove::add(shared, members, node, until).await?,
+        ClusterOperation::Remove { node } => {
+            return add_and_remove::remove(shared, members, node, until).await;
         }
-        ClusterOperation::Remove { node } => add_and_remove::remove(shared, members, node, until).await,
-        ClusterOperation::TakeTurn { node } => {
-            rolling_restart::grant_lock(shared, members, node)?;
-            Ok(LeaderCommandOutcome::Done { groups_moved: 0 })
-        }
-        _ => Ok(LeaderCommandOutcome::Done { groups_moved: 0 }),
+        ClusterOperation::TakeTurn { node } => rolling_restart::grant_lock(shared, members, node)?,
+        _ => {}
     }
+    Ok(LeaderCommandOutcome::Done { groups_moved: 0 })
 }
 
 /// Returns the leader, waiting briefly for an election if there is none.
@@ -168,7 +164,7 @@ pub(crate) async fn wait_for_leader(shared: &NodeHandles) -> Result<NodeId, ApiE
             NodeId::NONE => {
                 let text = "nothing was done: the membership cannot be changed while the cluster has no \
                      leader; see \"holdfast cluster status\"";
-                return Err(ApiError::new(ErrorCode::Unavailable, text));
+                return Err(ApiError::unavailable(text));
             }
             leader => return Ok(leader),
         }
@@ -191,17 +187,14 @@ pub(crate) async fn forward_to_leader(
             "nothing was done: the leader, node {leader}, is unreachable from this node; run the command on \
              another node"
         );
-        return Err(ApiError::new(ErrorCode::Unavailable, text));
+        return Err(ApiError::unavailable(text));
     }
     match timeout_at(until, answer).await {
         Ok(Ok(answer)) => answer,
-        Ok(Err(_)) | Err(_) => Err(ApiError::new(
-            ErrorCode::Unavailable,
-            format!(
-                "the leader, node {leader}, did not reply, so the command may or may not have taken effect; \
-                 check \"holdfast cluster status\" and run the command again if necessary"
-            ),
-        )),
+        Ok(Err(_)) | Err(_) => Err(ApiError::unavailable(format!(
+            "the leader, node {leader}, did not reply, so the command may or may not have taken effect; \
+             check \"holdfast cluster status\" and run the command again if necessary"
+        ))),
     }
 }
 

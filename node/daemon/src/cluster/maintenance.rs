@@ -5,14 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_api::{ApiError, ClusterOperation, Condition, ConditionCode, ErrorCode, NodeStatus};
+use holdfast_api::{ApiError, ClusterOperation, Condition, ConditionCode, NodeStatus};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::SetMaintenance;
 use holdfast_cluster::limits::MAINTENANCE_VERSION;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_members::Members;
 use holdfast_members::fitness::MissingCapability;
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Duration, Instant};
 
 use super::drain_and_rebalance::{move_groups, propose, require_member};
 
@@ -23,12 +23,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Returns the number of groups that have moved.
 pub(super) async fn begin(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<u32, ApiError> {
     require_member(shared, members, node)?;
-    let (published, refuse) =
-        (shared.table.published(), |text: String| ApiError::new(ErrorCode::Unavailable, text));
+    let published = shared.table.published();
     if published.version() < MAINTENANCE_VERSION {
-        return Err(refuse(
-            "maintenance waits for the finalization of the upgrade; use \"holdfast cluster drain\""
-                .to_owned(),
+        return Err(ApiError::unavailable(
+            "maintenance waits for the finalization of the upgrade; use \"holdfast cluster drain\"",
         ));
     }
     let before = published.maintenance();
@@ -40,7 +38,7 @@ pub(super) async fn begin(shared: &NodeHandles, members: &Members, node: NodeId)
     };
     let (staying, needed) = (voters.iter().copied().filter(stays).count(), voters.len() / 2 + 1);
     if staying < needed {
-        return Err(refuse(format!(
+        return Err(ApiError::unavailable(format!(
             "without node {node}, {staying} of {} voters would be in service, and a quorum needs {needed}; start the other \
              members, or end their maintenance",
             voters.len()
@@ -52,7 +50,7 @@ pub(super) async fn begin(shared: &NodeHandles, members: &Members, node: NodeId)
         stays(other) && members.peer(*other).is_healthy && !members.health(*other).is_sick() && !is_lacking
     };
     if !members.is_witness(node) && !voters.iter().any(can_replace) {
-        return Err(refuse(format!(
+        return Err(ApiError::unavailable(format!(
             "no other member can serve the subscribers of node {node}; see \"holdfast problems\""
         )));
     }
@@ -68,7 +66,7 @@ pub(super) async fn end(shared: &NodeHandles, members: &Members, node: NodeId) -
     let before = shared.table.published().maintenance();
     let mut after = BTreeSet::clone(&before);
     if !after.remove(&node) {
-        return Err(ApiError::new(ErrorCode::NotFound, format!("node {node} is not in maintenance")));
+        return Err(ApiError::not_found(format!("node {node} is not in maintenance")));
     }
     change(shared, &before, &after).await?;
     if members.is_witness(node) || !members.is_alive(node) || !members.group().contains(node) {
@@ -119,8 +117,5 @@ async fn change(
 }
 
 async fn until(holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + SETTLE_TIMEOUT;
-    while !holds() && Instant::now() < deadline {
-        sleep(POLL_INTERVAL).await;
-    }
+    super::poll_until(Instant::now() + SETTLE_TIMEOUT, POLL_INTERVAL, holds).await;
 }

@@ -195,8 +195,7 @@ impl MemberRpc {
     ) -> Result<Value, ApiError> {
         let shared = &self.backend.shared;
         let members = shared.members.as_ref().filter(|_| shared.config.load().has_member(node));
-        let members = members
-            .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("node {node} is not a member")))?;
+        let members = members.ok_or_else(|| ApiError::not_found(format!("node {node} is not a member")))?;
         let number = rand::random();
         let mut pieces = self.open.expect(number, QUEUED_CHUNKS_MAX);
         let request = message(KIND_REQUEST, number, &encode_request(question, options));
@@ -230,7 +229,7 @@ impl MemberRpc {
         timeout(time, answer).await.ok().flatten().unwrap_or_else(|| {
             let text =
                 format!("node {node} did not answer; it is down, is starting, or runs an older release");
-            Err(ApiError::new(ErrorCode::Unavailable, text))
+            Err(ApiError::unavailable(text))
         })
     }
 
@@ -291,7 +290,7 @@ async fn handle_request(
             Ok(json!(support_facts::of_this_node(&backend, personal).await?))
         }
         MemberRequest::Finalization => Ok(json!(backend.process.finalization.report(&backend.shared).await)),
-        MemberRequest::Reload { .. } => Ok(json!(backend.reload().await?)),
+        MemberRequest::Reload { .. } => Ok(json!(backend.reload_on_request().await?)),
         MemberRequest::ValidateFile => Ok(json!(reload::validate(&backend).await?)),
         MemberRequest::ApplyFile(file) => Ok(json!(backend.reload_validated(Some(file)).await?)),
         MemberRequest::AwaitsAnnouncement => Ok(json!(super::first_announcement::is_awaited(&backend))),

@@ -43,26 +43,11 @@ pub(crate) async fn acquire_lock(shared: &NodeHandles, members: &Members) -> Res
             return Err(not_yet(text.into()));
         }
     };
-    let operation = ClusterOperation::TakeTurn { node: me };
-    let decision = match leader == me {
-        true => None,
-        false => Some(
-            leader_commands::forward_to_leader(
-                members,
-                leader,
-                operation,
-                Instant::now() + LEADER_REPLY_TIMEOUT,
-            )
-            .await,
-        ),
-    };
-    match decision {
-        Some(Ok(_)) => {}
-        Some(Err(error)) if error.code == ErrorCode::NotYet => return Err(error),
-        // This node is the leader, or the leader did not reply. Decide from the local view.
-        None | Some(Err(_)) => grant_lock(shared, members, me)?,
+    match request_lock(shared, members, leader, me).await {
+        // The leader did not reply. Decide from the local view.
+        Err(error) if error.code != ErrorCode::NotYet => grant_lock(shared, members, me),
+        decision => decision,
     }
-    Ok(())
 }
 
 /// Acquires or renews the restart lock before attaching the XDP program, which can reset a NIC's link. Unlike
@@ -74,13 +59,21 @@ pub(crate) async fn acquire_lock_from_leader(
     let node = shared.config.load().node.id;
     let no_leader = |_| ApiError::new(ErrorCode::NotYet, "the cluster has no leader");
     let leader = leader_commands::wait_for_leader(shared).await.map_err(no_leader)?;
-    if leader == node {
-        return grant_lock(shared, members, node);
+    request_lock(shared, members, leader, node).await
+}
+
+/// Asks `leader` for the restart lock for this node, `me`, which may be the leader itself.
+async fn request_lock(
+    shared: &NodeHandles,
+    members: &Members,
+    leader: NodeId,
+    me: NodeId,
+) -> Result<(), ApiError> {
+    if leader == me {
+        return grant_lock(shared, members, me);
     }
-    let operation = ClusterOperation::TakeTurn { node };
-    leader_commands::forward_to_leader(members, leader, operation, Instant::now() + LEADER_REPLY_TIMEOUT)
-        .await
-        .map(drop)
+    let (operation, until) = (ClusterOperation::TakeTurn { node: me }, Instant::now() + LEADER_REPLY_TIMEOUT);
+    leader_commands::forward_to_leader(members, leader, operation, until).await.map(drop)
 }
 
 /// Grants the restart lock to `node`, or returns the reason to wait. This normally runs on the leader.

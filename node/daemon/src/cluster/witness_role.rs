@@ -11,7 +11,7 @@ use holdfast_members::Members;
 use tokio::time::{Instant, sleep};
 
 use super::drain_and_rebalance::move_groups;
-use super::rolling_restart;
+use super::{poll_until, rolling_restart};
 
 /// How often the role and the owned tunnel groups are checked. The check repeats because a member that has
 /// not seen the new role yet may hand groups back to this node.
@@ -67,7 +67,5 @@ pub(crate) async fn follow_role_changes(shared: Arc<NodeHandles>) {
 async fn await_agreement(members: &Members) {
     let until = Instant::now() + CONFIG_AGREEMENT_TIMEOUT;
     let differs = |node: &NodeId| members.agreements().has_other_members(*node);
-    while members.alive().iter().any(differs) && Instant::now() < until {
-        sleep(POLL_INTERVAL).await;
-    }
+    poll_until(until, POLL_INTERVAL, || !members.alive().iter().any(differs)).await;
 }

@@ -44,8 +44,7 @@ impl NodeBackend {
     pub async fn blackhole(&self, address: IpAddr, seconds: u64) -> Result<BlackholeInfo, ApiError> {
         let (shared, duration) = (self.shared.clone(), Duration::from_secs(seconds));
         if duration > DURATION_MAX {
-            return Err(ApiError::new(
-                ErrorCode::BadRequest,
+            return Err(ApiError::bad_request(
                 "a blackhole lasts at most 7d; repeat the command to prolong it",
             ));
         }
@@ -119,7 +118,7 @@ fn find(
             true => format!("{address} is not blackholed; \"holdfast blackhole\" lists what is"),
             false => format!("{address} is not an address of a subscriber or of a pool in the default VRF; see \"holdfast why {address}\""),
         };
-        ApiError::new(ErrorCode::NotFound, text)
+        ApiError::not_found(text)
     })?;
     Ok((net, info(net, duration, holder)))
 }

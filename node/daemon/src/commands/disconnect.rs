@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use holdfast_api::{ApiError, ErrorCode, TunnelOrSessionId};
+use holdfast_api::{ApiError, TunnelOrSessionId};
 use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::session_commands;
@@ -69,7 +69,7 @@ pub(crate) async fn execute(shared: &NodeHandles, target: TunnelOrSessionId) -> 
             let text = format!(
                 "node {owner}, which owns {target}, did not disconnect it in time, but may still do so; try again"
             );
-            return Err(ApiError::new(ErrorCode::Unavailable, text));
+            return Err(ApiError::unavailable(text));
         }
         if now >= resend_at {
             resend_at = now + RESEND_INTERVAL;

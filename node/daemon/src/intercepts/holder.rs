@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use holdfast_api::support::AccessLineIds;
-use holdfast_api::{ApiError, ErrorCode, NewIntercept};
+use holdfast_api::{ApiError, NewIntercept};
 use holdfast_cluster::records::{Intercept, SessionRow};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::grant_row::net;
@@ -23,8 +23,7 @@ pub(super) fn with_target(
         (None, None, Some(address), vrf) => {
             for_holder(shared, order, address.to_canonical(), vrf.unwrap_or("default"))
         }
-        _ => Err(ApiError::new(
-            ErrorCode::BadRequest,
+        _ => Err(ApiError::bad_request(
             "name exactly one user, line or address, and a VRF only for an address",
         )),
     }
@@ -50,7 +49,7 @@ fn for_holder(
         .filter_map(|(ids, row)| Some((longest_match(&config.login.routed(&row))?, ids, row)));
     let (_, ids, row) = holders.max_by_key(|(length, ids, _)| (*length, *ids)).ok_or_else(|| {
         let text = format!("no subscriber in the VRF {vrf:?} has {address} now; name the user or the line");
-        ApiError::new(ErrorCode::NotFound, text)
+        ApiError::not_found(text)
     })?;
     let user = row.user().unwrap_or_default().to_vec();
     // The lines of one customer belong together, but many customers may log in under one name.

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::{ApiError, ErrorCode, PastCall, SessionInfo};
+use holdfast_api::{ApiError, PastCall, SessionInfo};
 use holdfast_cluster::records::SessionRow;
 use holdfast_io::{clock, tasks};
 use holdfast_monitoring::history::{CallEvent, CallOrder, CallRecord, EndedCalls};
@@ -242,10 +242,7 @@ impl NodeBackend {
 }
 
 fn cut_off() -> ApiError {
-    ApiError::new(
-        ErrorCode::Unavailable,
-        "this member has no quorum, or is behind the others; resume at another member",
-    )
+    ApiError::unavailable("this member has no quorum, or is behind the others; resume at another member")
 }
 
 /// What the history knows of the start of a session.

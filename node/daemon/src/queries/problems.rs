@@ -4,9 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::{
-    ApiError, ClusterOperation, Condition, ConditionCode, ErrorCode, NodeStatus, SessionInfo,
-};
+use holdfast_api::{ApiError, ClusterOperation, Condition, ConditionCode, NodeStatus, SessionInfo};
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
@@ -210,14 +208,14 @@ fn select(
             "\"{}\" has no such problem that can be dismissed; see \"holdfast problems\"",
             names::printable(subject)
         );
-        return Err(ApiError::new(ErrorCode::NotFound, text));
+        return Err(ApiError::not_found(text));
     };
     if problems.iter().any(|it| it.subject != first.subject) {
         let text = format!(
             "several LACs match; select one by its host name and address, such as {}",
             names::printable(&first.subject)
         );
-        return Err(ApiError::new(ErrorCode::BadRequest, text));
+        return Err(ApiError::bad_request(text));
     }
     Ok(problems)
 }
@@ -225,6 +223,7 @@ fn select(
 #[cfg(test)]
 mod tests {
     use holdfast_api::ConditionCode::{DiskLow, LacLoss, LacOutage, SiteDown};
+    use holdfast_api::ErrorCode;
 
     use super::*;
 

@@ -11,9 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use holdfast_api::{
-    ApiError, ErrorCode, LacInfo, Measurement, QualityQueryTarget, SeriesReport, TunnelOrSessionId, WorstLine,
-};
+use holdfast_api::{ApiError, LacInfo, Measurement, QualityQueryTarget, SeriesReport, WorstLine};
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::TunnelState;
 use holdfast_control::actors::context::NodeHandles;
@@ -28,6 +26,7 @@ use holdfast_telemetry::names;
 use tokio::task::JoinSet;
 
 use super::local_diagnosis::{pack_session_ids, unpack_ids};
+use crate::backend::find_session;
 
 /// A line whose ID changes gets a new series, so up to this many series of one user are joined into one. More
 /// series mean that many lines share the login, and such lines are never joined.
@@ -58,47 +57,23 @@ pub(crate) async fn series(
     let width = quality.width_for(seconds);
     let (series, found) = match of {
         QualityQueryTarget::Session(id) => {
-            let facts = match id {
-                TunnelOrSessionId::Session(tunnel, session) => shared.directory.session(tunnel, session),
-                TunnelOrSessionId::Tunnel(_) => None,
-            };
-            let missing = || {
-                ApiError::new(
-                    ErrorCode::NotFound,
-                    format!("session {id} does not exist; see \"holdfast sessions\""),
-                )
-            };
-            let row = facts.ok_or_else(missing)?.row;
-            query_joined_series(
-                shared,
-                quality,
-                (row.user().unwrap_or_default(), SeriesKey::of_session(&row)),
-                width,
-                seconds,
-            )
-            .await
+            let missing =
+                || ApiError::not_found(format!("session {id} does not exist; see \"holdfast sessions\""));
+            let (_, row) = find_session(shared, id).ok_or_else(missing)?;
+            let line = (row.user().unwrap_or_default(), SeriesKey::of_session(&row));
+            query_joined_series(shared, quality, line, width, seconds).await
         }
         QualityQueryTarget::Lac(name) => {
             query_one_series(quality, resolve_lac(shared, &name)?.0, width, seconds).await
         }
-        QualityQueryTarget::Line { user, line: id } => {
+        QualityQueryTarget::Line { user, line: Some(id) } => {
+            let key = SeriesKey::of_line(&names::bytes(&user), &names::bytes(&id));
+            query_one_series(quality, key, width, seconds).await
+        }
+        QualityQueryTarget::Line { user, line: None } => {
             let user = names::bytes(&user);
-            match id {
-                Some(id) => {
-                    query_one_series(quality, SeriesKey::of_line(&user, &names::bytes(&id)), width, seconds)
-                        .await
-                }
-                None => {
-                    query_joined_series(
-                        shared,
-                        quality,
-                        (&user, last_measured(quality, &user, width, seconds).await?),
-                        width,
-                        seconds,
-                    )
-                    .await
-                }
-            }
+            let key = last_measured(quality, &user, width, seconds).await?;
+            query_joined_series(shared, quality, (&user, key), width, seconds).await
         }
     };
     Ok(report(&series, width, &found))
@@ -319,7 +294,7 @@ async fn last_measured(
     if found.series.len() > JOINED_MAX || user.is_empty() {
         let text =
             "many lines share this user name; select one by its circuit ID, remote ID or calling number";
-        return Err(ApiError::new(ErrorCode::BadRequest, text));
+        return Err(ApiError::bad_request(text));
     }
     let newest = found.series.iter().max_by_key(|(_, series)| series.0.keys().next_back());
     Ok(newest.map_or_else(|| SeriesKey::of_line(user, b""), |(key, _)| *key))
@@ -369,21 +344,15 @@ pub(super) fn resolve_lac(
         [] if let Some(address) = at.filter(|_| is_both) => {
             Ok((SeriesKey::of_lac(address, &wanted), BTreeSet::new()))
         }
-        [] => Err(ApiError::new(
-            ErrorCode::NotFound,
-            format!(
-                "no [[lac]] section and no connected LAC is called \"{}\"; see \"holdfast lacs\"",
-                names::printable(name)
-            ),
-        )),
-        [((host_name, address), _), more @ ..] => Err(ApiError::new(
-            ErrorCode::BadRequest,
-            format!(
-                "{} LACs match; select one by its host name and address, such as {}@{address}",
-                more.len() + 1,
-                names::escape_for_display(host_name)
-            ),
-        )),
+        [] => Err(ApiError::not_found(format!(
+            "no [[lac]] section and no connected LAC is called \"{}\"; see \"holdfast lacs\"",
+            names::printable(name)
+        ))),
+        [((host_name, address), _), more @ ..] => Err(ApiError::bad_request(format!(
+            "{} LACs match; select one by its host name and address, such as {}@{address}",
+            more.len() + 1,
+            names::escape_for_display(host_name)
+        ))),
     }
 }
 

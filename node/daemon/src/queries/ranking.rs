@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use holdfast_api::{ApiError, ErrorCode, Order, Request, SessionInfo};
+use holdfast_api::{ApiError, Order, Request, SessionInfo};
 
 use super::search::FoundSession;
 use super::search_pages::Search;
@@ -35,7 +35,7 @@ impl NodeBackend {
                 let (node, found) = (self.clone(), self.selected_rows(selection, None, usize::MAX).await?);
                 why::blocking(move || Ok(node.top_of(found, order, top))).await
             }
-            _ => Err(ApiError::new(ErrorCode::BadRequest, "only a list of sessions can be ranked")),
+            _ => Err(ApiError::bad_request("only a list of sessions can be ranked")),
         }
     }
 

@@ -9,9 +9,7 @@ use std::sync::Arc;
 
 use holdfast_api::Order;
 use holdfast_api::support::{RealmFilter, disconnect_reasons};
-use holdfast_api::{
-    ApiError, Diagnosis, ErrorCode, HolderReport, Page, SessionInfo, TunnelOrSessionId, WhyReport,
-};
+use holdfast_api::{ApiError, Diagnosis, HolderReport, Page, SessionInfo, TunnelOrSessionId, WhyReport};
 use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_telemetry::names;
@@ -20,6 +18,7 @@ use super::call_events::CallNotification;
 use super::search_pages::Search;
 use super::why;
 use crate::NodeBackend;
+use crate::backend::find_session;
 
 /// The reasons whose detail may describe another subscriber's session, or the use of a shared pool.
 const REASONS_ABOUT_OTHERS: [Why; 2] = [Why::AddressInUse, Why::NoFreeAddress];
@@ -67,11 +66,8 @@ impl RealmView {
 
     /// Fails for a session of another realm exactly as for one that does not exist.
     pub fn require_session(&self, id: TunnelOrSessionId) -> Result<(), ApiError> {
-        let TunnelOrSessionId::Session(tunnel, session) = id else {
-            return Err(not_found(id));
-        };
-        match self.backend.shared.directory.session(tunnel, session) {
-            Some(facts) if includes(&self.realms, &facts.row) => Ok(()),
+        match find_session(&self.backend.shared, id) {
+            Some((_, row)) if includes(&self.realms, &row) => Ok(()),
             _ => Err(not_found(id)),
         }
     }
@@ -203,8 +199,8 @@ fn redact_cause(cause: &mut String) {
     }
 }
 
-fn not_found(id: TunnelOrSessionId) -> ApiError {
-    ApiError::new(ErrorCode::NotFound, format!("session {id} does not exist"))
+pub(super) fn not_found(id: TunnelOrSessionId) -> ApiError {
+    ApiError::not_found(format!("session {id} does not exist"))
 }
 
 #[cfg(test)]

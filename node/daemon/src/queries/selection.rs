@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_aaa::policy::stored_names;
-use holdfast_api::{ApiError, ErrorCode, Page, SessionInfo, SessionSelection, TunnelOrSessionId};
+use holdfast_api::{ApiError, Page, SessionInfo, SessionSelection, TunnelOrSessionId};
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{Config, DEFAULT_VRF};
 use holdfast_control::actors::context::NodeHandles;
@@ -73,10 +73,9 @@ impl NodeBackend {
 impl Selector {
     fn new(selection: &SessionSelection, config: Arc<Config>) -> Result<Self, ApiError> {
         let unknown = |section: &str, name: &str| {
-            ApiError::new(
-                ErrorCode::NotFound,
-                names::printable(&format!("the configuration has no [[{section}]] \"{name}\"")),
-            )
+            ApiError::not_found(names::printable(&format!(
+                "the configuration has no [[{section}]] \"{name}\""
+            )))
         };
         let vrf = selection.vrf.as_deref().unwrap_or(DEFAULT_VRF);
         config.spaces().any(|space| space.name() == vrf).ok_or_else(|| unknown("vrf", vrf))?;

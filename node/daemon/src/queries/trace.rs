@@ -54,7 +54,7 @@ pub(crate) async fn begin(
     let tracer = &shared.table.published().tracer;
     tracer.begin(number, &target, time, lines).ok_or_else(|| {
         let text = format!("{ACTIVE_TRACES_MAX} traces are already running; stop one of them");
-        ApiError::new(ErrorCode::Unavailable, text)
+        ApiError::unavailable(text)
     })?;
     if with_packets {
         tracer.add_packets(number);
@@ -83,13 +83,10 @@ fn may_show_packets(shared: &NodeHandles, query: &SubscriberQuery) -> Result<(),
     }
     match search::best_matches(shared, query, &ConnectingUserNames::new()).len() {
         0..=SESSIONS_MAX => Ok(()),
-        fit => Err(ApiError::new(
-            ErrorCode::BadRequest,
-            format!(
-                "{fit} sessions match, but packets can be traced for at most {SESSIONS_MAX}: specify a \
-                 single subscriber"
-            ),
-        )),
+        fit => Err(ApiError::bad_request(format!(
+            "{fit} sessions match, but packets can be traced for at most {SESSIONS_MAX}: specify a \
+             single subscriber"
+        ))),
     }
 }
 

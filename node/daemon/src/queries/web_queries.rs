@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use holdfast_api::{ApiError, Condition, ErrorCode, LacInfo, SessionInfo, TunnelOrSessionId, WhyReport};
+use holdfast_api::{ApiError, Condition, LacInfo, SessionInfo, TunnelOrSessionId, WhyReport};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_table::RuntimeHandles;
 use holdfast_telemetry::names;
@@ -13,7 +13,7 @@ use super::search::FoundSession;
 use super::search_pages::Search;
 use super::{diagnosis, realm_view, search, status_warnings, why};
 use crate::NodeBackend;
-use crate::backend::list_sessions;
+use crate::backend::{find_session, list_sessions};
 use crate::cluster::member_rpc::MemberRpc;
 
 /// The console's search stops counting at this many matches, and reports "at least".
@@ -43,14 +43,7 @@ impl MemberRpc {
 impl NodeBackend {
     /// One session with its diagnosis.
     pub async fn session(&self, id: TunnelOrSessionId) -> Result<SessionInfo, ApiError> {
-        let found = match id {
-            TunnelOrSessionId::Session(tunnel, session) => {
-                self.shared.directory.session(tunnel, session).map(|facts| ((tunnel, session), facts.row))
-            }
-            TunnelOrSessionId::Tunnel(_) => None,
-        };
-        let found = found
-            .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("session {id} does not exist")))?;
+        let found = find_session(&self.shared, id).ok_or_else(|| realm_view::not_found(id))?;
         self.update_counters().await;
         let mut info = why::session_info_builder(&self.shared, &self.process)(&found);
         diagnosis::add_to_sessions(&self.shared, &self.process, std::slice::from_mut(&mut info)).await;

@@ -13,8 +13,8 @@ use holdfast_api::support::{
     AccessLineIds, MatchQuality, RealmFilter, SearchableCallFields, SubscriberQuery, disconnect_reasons,
 };
 use holdfast_api::{
-    ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, SessionInfo, SiteInfo, TunnelOrSessionId,
-    UnverifiedLogin, WhyReport,
+    ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, SessionInfo, SiteInfo, UnverifiedLogin,
+    WhyReport,
 };
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::TunnelState;
@@ -34,13 +34,13 @@ use super::search::{self, ConnectingUserNames, FOUND_MAX as COUNTED, FoundSessio
 use super::status_warnings::vrfs_down;
 use super::subscriber_grouping::{self, MatchedCall};
 use super::{diagnosis, session_info, sites};
-use crate::backend::ProcessState;
+use crate::backend::{ProcessState, find_session};
 use export_and_forget::of_user;
 pub(crate) use export_and_forget::{export, forget};
 
 /// Parses an operator's search text.
 pub(crate) fn parse_search_text(query: &str) -> Result<SubscriberQuery, ApiError> {
-    query.parse().map_err(|text: String| ApiError::new(ErrorCode::BadRequest, text))
+    query.parse().map_err(ApiError::bad_request)
 }
 
 /// Builds the report for `why`: searches the current sessions and the history, and adds all nodes' diagnosis
@@ -106,7 +106,7 @@ pub(crate) async fn holder(
 ) -> Result<HolderReport, ApiError> {
     if at_unix_s > clock::unix().as_secs() + 1 {
         let text = "that time is in the future; check the date and the time zone";
-        return Err(ApiError::new(ErrorCode::BadRequest, text));
+        return Err(ApiError::bad_request(text));
     }
     let (shared, mut history) = (shared.clone(), process.history.reader().await);
     blocking(move || {
@@ -208,29 +208,22 @@ fn search_locally(
 /// Returns the `[[site]]` that the search names. It needs its own lookup, because a site that has never come
 /// up has no session and no history.
 fn site(shared: &NodeHandles, query: &SubscriberQuery) -> Option<SiteInfo> {
-    let is_match = |site: &SiteInfo| {
-        query.matches(&SearchableCallFields { site: &site.name, ..SearchableCallFields::default() })
-            == Some(MatchQuality::Name)
-    };
+    let is_match = |site: &SiteInfo| is_named(query, &site.name);
     sites::list(shared, shared.table.published().elapsed_ms()).into_iter().find(is_match)
 }
 
 /// The `[[pseudowire]]` that has this name, with or without the prefix that it has in session lists.
 fn pseudowire(shared: &NodeHandles, process: &ProcessState, query: &SubscriberQuery) -> Option<EthernetInfo> {
-    let is_name = |name: &str| {
-        query.matches(&SearchableCallFields { site: name, ..SearchableCallFields::default() })
-            == Some(MatchQuality::Name)
-    };
+    let is_match = |name: &str| is_named(query, name) || is_named(query, &display_name(name));
     let config = shared.config.load();
-    let wire =
-        config.pseudowires.iter().find(|wire| is_name(&wire.name) || is_name(&display_name(&wire.name)))?;
-    Some(super::pseudowires::info(
-        shared,
-        &process.checkpoint,
-        &config,
-        wire,
-        shared.table.published().elapsed_ms(),
-    ))
+    let wire = config.pseudowires.iter().find(|wire| is_match(&wire.name))?;
+    let elapsed_ms = shared.table.published().elapsed_ms();
+    Some(super::pseudowires::info(shared, &process.checkpoint, &config, wire, elapsed_ms))
+}
+
+/// Returns whether the search text is the name of this site or pseudowire.
+fn is_named(query: &SubscriberQuery, site: &str) -> bool {
+    query.matches(&SearchableCallFields { site, ..Default::default() }) == Some(MatchQuality::Name)
 }
 
 /// A call from this line that is not online yet.
@@ -329,13 +322,7 @@ pub(crate) async fn find(
 ) -> Result<Vec<SessionInfo>, ApiError> {
     let query = parse_search_text(text)?;
     // A calling number or a circuit ID may look like IDs, too.
-    let by_ids = match text.parse() {
-        Ok(TunnelOrSessionId::Session(tunnel, session)) => {
-            let facts = shared.directory.session(tunnel, session);
-            facts.map(|facts| vec![((tunnel, session), facts.row)])
-        }
-        _ => None,
-    };
+    let by_ids = text.parse().ok().and_then(|id| find_session(shared, id)).map(|found| vec![found]);
     let names = match by_ids {
         Some(_) => ConnectingUserNames::new(),
         None => find_connecting_calls(shared, text).await?,

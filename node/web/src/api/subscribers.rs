@@ -102,10 +102,9 @@ async fn holder(
     Realms(realms): Realms,
     Query(query): Query<HolderQuery>,
 ) -> Result<Json<HolderReport>> {
-    let report = match (realms, query.vrf) {
-        (Some(view), vrf) => view.holder((query.address, vrf), query.at_unix_s).await?,
-        (None, Some(vrf)) => web.backend().holder_in_vrf(query.address, vrf, query.at_unix_s).await?,
-        (None, None) => web.backend().holder(query.address, query.at_unix_s).await?,
+    let report = match realms {
+        Some(view) => view.holder((query.address, query.vrf), query.at_unix_s).await?,
+        None => web.backend().holder(query.address, query.vrf, query.at_unix_s).await?,
     };
     audit.accessed(&report);
     Ok(Json(report))

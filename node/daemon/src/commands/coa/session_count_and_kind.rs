@@ -1,7 +1,6 @@
 //! Checks that a CoA or Disconnect request can apply to the matching sessions, by their number, kind and
 //! current attributes, and completes the change.
 
-use holdfast_aaa::coa::acl_merge::ReplacedFilterScopes;
 use holdfast_aaa::coa::{ErrorCause, NakReason, Request, immutable_attributes};
 use holdfast_aaa::radius::classification::ClassifiedAttribute;
 use holdfast_cluster::records::SessionRow;
@@ -12,7 +11,7 @@ use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::switching::relayed_avps;
 use holdfast_telemetry::metrics::{Counter, Limit};
 
-use super::{MatchedSession, report_attribute_findings};
+use super::{MatchedSession, RequestedChange, report_attribute_findings};
 
 /// The maximum number of sessions that one Disconnect-Request may end.
 pub(super) const SESSIONS_MAX: usize = 16;
@@ -23,11 +22,7 @@ pub(super) fn plan(
     shared: &NodeHandles,
     request: &Request,
     found: Vec<MatchedSession>,
-    (mut change, replaced, repeated): (
-        SessionSettingsChange,
-        ReplacedFilterScopes,
-        Vec<ClassifiedAttribute<'_>>,
-    ),
+    (mut change, replaced, repeated): RequestedChange<'_>,
 ) -> Result<(Vec<MatchedSession>, SessionSettingsChange), NakReason> {
     let end = request.is_disconnect();
     let has_effect = end || !change.is_empty();

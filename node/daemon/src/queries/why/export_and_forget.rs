@@ -47,7 +47,7 @@ pub(crate) async fn export(
 pub(crate) async fn forget(shared: &Arc<NodeHandles>, user: &str) -> Result<Reply, ApiError> {
     let name = &names::bytes(user)[..];
     if name.is_empty() {
-        return Err(ApiError::new(ErrorCode::BadRequest, "the user name is empty"));
+        return Err(ApiError::bad_request("the user name is empty"));
     }
     let (report, forgotten) = oneshot::channel();
     let event = HistoryEvent::Forget(name.to_vec(), Some(report));
@@ -60,7 +60,7 @@ pub(crate) async fn forget(shared: &Arc<NodeHandles>, user: &str) -> Result<Repl
     });
     let calls = forgotten.await.map_err(|_| {
         let text = "the call history is busy recording calls; run the command again";
-        ApiError::new(ErrorCode::Unavailable, text)
+        ApiError::unavailable(text)
     })?;
     let calls = calls.map_err(|text| ApiError::new(ErrorCode::Internal, text))?;
     Ok(Reply::Forgotten { calls, sessions: of_user(shared, name, COUNTED).len() as u64, missing })
