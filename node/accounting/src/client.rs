@@ -41,11 +41,7 @@ pub trait AccountingClient: Send + Sync + 'static {
     }
     /// Returns the default seconds between Interim-Updates, or 0 for none.
     fn interim_interval_s(&self) -> u32;
-    /// Sends a request to a server group, with retransmissions and failover between its servers.
-    fn deliver(&self, group: &str, request: Request) -> AccountingFuture;
-    /// Like [`Self::deliver`], and records the attempts in `log`.
-    fn deliver_logged(&self, group: &str, request: Request, log: Arc<AttemptLog>) -> AccountingFuture {
-        log.add_attempt();
-        self.deliver(group, request)
-    }
+    /// Sends a request to a server group, with retransmissions and failover between its servers, and records the
+    /// attempts in `log`.
+    fn deliver(&self, group: &str, request: Request, log: Arc<AttemptLog>) -> AccountingFuture;
 }

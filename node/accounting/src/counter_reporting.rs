@@ -375,8 +375,6 @@ fn read(path: &Path, restore: impl FnOnce(&str) -> bool) {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_cluster::NodeId;
-
     use super::*;
 
     #[test]
@@ -390,11 +388,7 @@ mod tests {
             fs::write(dir.path().join(name), text).expect("written");
         }
         let store = CounterStore::default();
-        let identity = (NodeId::new(1), ProcessIncarnation::default());
-        for name in [FILE, KEEPER_FILE] {
-            read(&dir.path().join(name), |text| store.restore_own(identity, text));
-        }
-        read(&dir.path().join(OTHERS_FILE), |text| store.restore(text));
+        restore(&store, dir.path(), (NodeId::new(1), ProcessIncarnation::default()));
         let totals = |id: &str, node: u64| {
             let sum = store.tally(id).only(NodeId::new(node)).sum();
             [sum.rx_packets, sum.rx_octets, sum.tx_packets, sum.tx_octets]

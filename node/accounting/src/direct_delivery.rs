@@ -139,11 +139,7 @@ impl AccountingClient for DirectAccountingClient {
     }
 
     /// Dropping the delivery stops its retransmissions.
-    fn deliver(&self, group: &str, request: Request) -> AccountingFuture {
-        self.deliver_logged(group, request, Arc::default())
-    }
-
-    fn deliver_logged(&self, group: &str, request: Request, log: Arc<AttemptLog>) -> AccountingFuture {
+    fn deliver(&self, group: &str, request: Request, log: Arc<AttemptLog>) -> AccountingFuture {
         let content = match self.content(&request) {
             Ok(content) => content.with_log(log),
             Err(outcome) => return Box::pin(async move { outcome }),

@@ -24,7 +24,7 @@ impl AccountingDeliveryTask {
         if sender.is_ignored(key) {
             log.set_ignored();
         }
-        let deliver = |request| self.client.deliver_logged(group, request, log.clone());
+        let deliver = |request| self.client.deliver(group, request, log.clone());
         match &request {
             Request::Interim(update) => self.watch_update(update, deliver(request.clone()), log),
             Request::Pending(stop, traffic) if sender.may_be_repetition(stop.sequence) => {

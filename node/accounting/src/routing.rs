@@ -97,7 +97,7 @@ impl DirectOrRelayedClient {
         let fallback = |waited| self.assess(|fitness| fitness.fallback_relay(group, waited)).flatten();
         let helper = tokio::select! {
             biased;
-            outcome = self.servers.deliver_logged(group, request.clone(), log.clone()) => match outcome {
+            outcome = self.servers.deliver(group, request.clone(), log.clone()) => match outcome {
                 AccountingOutcome::Unanswered => fallback(Duration::MAX),
                 outcome => return outcome,
             },
@@ -165,18 +165,14 @@ impl AccountingClient for DirectOrRelayedClient {
         }
     }
 
-    fn deliver(&self, group: &str, request: Request) -> AccountingFuture {
-        self.deliver_logged(group, request, Arc::default())
-    }
-
-    fn deliver_logged(&self, group: &str, request: Request, log: Arc<AttemptLog>) -> AccountingFuture {
+    fn deliver(&self, group: &str, request: Request, log: Arc<AttemptLog>) -> AccountingFuture {
         let tunnel = match &request {
             Request::On { .. } | Request::Off { .. } => None,
             Request::Pending(record, _) => Some(record.tunnel),
             Request::Interim(interim) => interim.tunnel.id(),
         };
         let Some(tunnel) = tunnel else {
-            return self.servers.deliver(group, request);
+            return self.servers.deliver(group, request, Arc::default());
         };
         let (this, group) = (self.clone(), group.to_owned());
         Box::pin(async move {

@@ -120,7 +120,7 @@ async fn send_accounting_off(common: &RuntimeHandles, radius: &Arc<RadiusHandle>
     let servers = DirectAccountingClient::for_the_end(common.config.clone(), radius.clone());
     let unix_s = clock::unix().as_secs();
     for group in servers.groups() {
-        let outcome = servers.deliver(&group, Request::Off { unix_s }).await;
+        let outcome = servers.deliver(&group, Request::Off { unix_s }, Arc::default()).await;
         match outcome {
             AccountingOutcome::Confirmed => {
                 tracing::info!(group, "Accounting-Off acknowledged")
