@@ -43,10 +43,10 @@ pub(crate) fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result
     reader.note_implied_behaviour();
     reader.tunnels();
     reader.ppp();
-    let families = reader.login();
+    let allows_ipv6 = reader.login();
     reader.radius();
     let limits = reader.limits();
-    let gateways = reader.pools(families);
+    let gateways = reader.pools(allows_ipv6);
     reader.lac();
     reader.users(files, &limits, gateways)?;
     let OptionConverter { settings, draft, .. } = reader;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use holdfast_config::ends_in_0_or_255;
 use ipnet::{Ipv4Net, Ipv4Subnets};
 use toml_edit::Value;
 
@@ -56,6 +57,7 @@ pub(crate) fn prefixes(mut ranges: Vec<Range>, gateway: Option<Ipv4Addr>) -> (Ve
             let ends = [prefix.network(), prefix.broadcast()];
             let inside = |address: &Ipv4Addr| (range.first..=range.last).contains(address);
             if prefix.prefix_len() < 31 {
+                // Operators do not expect addresses that end in .0 or .255 to be assigned.
                 lost += ends.iter().filter(|end| inside(end) && !ends_in_0_or_255(**end)).count() as u64;
             }
             items.push(ValueWithOrigin::new(Value::from(prefix.to_string()), range.origin.clone()));
@@ -80,11 +82,6 @@ fn covering_prefixes(first: Ipv4Addr, last: Ipv4Addr, gateway: Option<Ipv4Addr>)
 /// Returns the length of the longest prefix that contains both addresses.
 fn common_length(first: Ipv4Addr, last: Ipv4Addr) -> u8 {
     (u32::from(first) ^ u32::from(last)).leading_zeros() as u8
-}
-
-/// Returns whether the address ends in .0 or .255. Operators do not expect such addresses to be assigned.
-fn ends_in_0_or_255(address: Ipv4Addr) -> bool {
-    matches!(address.octets()[3], 0 | 255)
 }
 
 #[cfg(test)]

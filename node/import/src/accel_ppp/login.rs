@@ -9,15 +9,9 @@ const CASE: &str = "Holdfast treats user names that differ only in letter case a
 const SPOOFING: &str = "Holdfast drops packets whose source is neither the subscriber's address nor in one of the subscriber's routes. \
                         accel-ppp left this to the host; a network behind a subscriber now needs a Framed-Route, or routes in its [[user]]";
 
-/// The address families that accel-ppp negotiated, as far as the pools depend on them.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct NegotiatedAddressFamilies {
-    pub(super) ipv6: bool,
-}
-
 impl OptionConverter<'_> {
-    /// Writes `[login]`, except for its pool keys, and `[ppp] address_conflict`.
-    pub(super) fn login(&mut self) -> NegotiatedAddressFamilies {
+    /// Writes `[login]`, except for its pool keys, and `[ppp] address_conflict`. Returns whether IPv6 is allowed.
+    pub(super) fn login(&mut self) -> bool {
         self.family("ipv4", true);
         let ipv6 = self.family("ipv6", false);
         if ipv6 && !self.modules.has("ipv6_nd") {
@@ -29,7 +23,7 @@ impl OptionConverter<'_> {
             self.draft.section("login").set("strip_realm", ValueWithOrigin::new(true, setting.origin));
         }
         self.copy_text(("radius", "default-realm"), ("login", "default_realm"));
-        NegotiatedAddressFamilies { ipv6 }
+        ipv6
     }
 
     /// Reads `[ppp] ipv4` or `ipv6`, and returns whether the family is allowed.

@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv6Net;
 
 use super::OptionConverter;
-use super::login::NegotiatedAddressFamilies;
 use super::parser::Setting;
 use crate::addresses::{Range, parse_cidr_range, parse_last_octet_range, prefixes};
 use crate::draft::{DraftTable, ValueWithOrigin};
@@ -89,7 +88,7 @@ fn parameter_value<'l>(line: &'l str, name: &str) -> Option<&'l str> {
 
 impl OptionConverter<'_> {
     /// Writes the `[[pool]]` sections.
-    pub(super) fn pools(&mut self, families: NegotiatedAddressFamilies) -> SourcesWithGateway {
+    pub(super) fn pools(&mut self, allows_ipv6: bool) -> SourcesWithGateway {
         let (gateway, gateways) = self.gateway();
         let mut pools = Vec::new();
         let is_range = |setting: &Setting| {
@@ -102,10 +101,10 @@ impl OptionConverter<'_> {
         for setting in self.settings.take_all("ipv6-pool", is_prefix) {
             self.prefix(setting, &mut pools);
         }
-        self.drop_unused_ipv6(&mut pools, families);
+        self.drop_unused_ipv6(&mut pools, allows_ipv6);
         let unnamed = unused_name(&pools);
         let has_default = self.default_pool(&IPV4, &mut pools, &unnamed);
-        if families.ipv6 {
+        if allows_ipv6 {
             self.default_pool(&LINK, &mut pools, &unnamed);
             self.default_pool(&DELEGATED, &mut pools, &unnamed);
         }
@@ -254,16 +253,16 @@ impl OptionConverter<'_> {
     }
 
     /// Removes the IPv6 prefixes that accel-ppp never assigned.
-    fn drop_unused_ipv6(&mut self, pools: &mut Vec<ImportedPool>, families: NegotiatedAddressFamilies) {
+    fn drop_unused_ipv6(&mut self, pools: &mut Vec<ImportedPool>, allows_ipv6: bool) {
         let mut unused: Vec<(Option<SourceLocation>, &str)> = Vec::new();
-        if !families.ipv6 {
+        if !allows_ipv6 {
             let why = "was not in use, because [ppp] ipv6 does not allow IPv6";
             let options = [LINK, DELEGATED].map(|kind| self.take("l2tp", kind.option));
             unused.extend(options.into_iter().flatten().map(|setting| (Some(setting.origin), why)));
             unused
                 .extend(pools.iter_mut().flat_map(|pool| pool.link.drain(..)).map(|item| (item.origin, why)));
         }
-        if !families.ipv6 || !self.modules.has(DELEGATED.module) {
+        if !allows_ipv6 || !self.modules.has(DELEGATED.module) {
             let why = "was not in use: prefix delegation needs [ppp] ipv6, and ipv6_dhcp in [modules]";
             unused.extend(
                 pools.iter_mut().flat_map(|pool| pool.delegated.drain(..)).map(|item| (item.origin, why)),
