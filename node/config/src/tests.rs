@@ -5,6 +5,7 @@ use std::path::Path;
 use holdfast_cluster::NodeId;
 
 use super::*;
+use crate::test_config::parse_with;
 
 /// A minimal valid configuration of 8 lines. Tests append to it.
 const BASE: &str = "\
@@ -20,14 +21,6 @@ secret = \"tunnel\"
 
 fn parse(text: &str) -> Result<Config, Vec<String>> {
     parse_with(text, &[])
-}
-
-fn parse_with(text: &str, environment: &[(&str, &str)]) -> Result<Config, Vec<String>> {
-    let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    Config::parse(Path::new("h.toml"), text, environment).map_err(|error| match error {
-        LoadError::Mistakes(errors) => errors.iter().map(ToString::to_string).collect(),
-        LoadError::Read { .. } => unreachable!("parse reads nothing"),
-    })
 }
 
 /// Appends `more` to the base configuration, and asserts exactly these errors. Each is matched by prefix.

@@ -1,10 +1,9 @@
 //! Tries every declared key in a whole file: its default, its range or choices, and its effect on a reload.
 
-use std::path::Path;
-
 use super::{KeyInfo, MissingKeyBehaviour};
+use crate::ReloadDiff;
 use crate::sections::SECTIONS;
-use crate::{Config, ReloadDiff};
+use crate::test_config::parse_whole;
 
 /// A configuration with every kind of section, so that any key can be set, changed or omitted. A list has
 /// several entries if their valid keys differ, as for RADIUS over UDP and over TLS.
@@ -228,10 +227,6 @@ fn candidates(key: &KeyInfo) -> Vec<String> {
     all
 }
 
-fn parse(text: &str) -> Result<Config, String> {
-    Config::parse(Path::new("h.toml"), text, []).map_err(|error| error.to_string())
-}
-
 /// Returns copies of the sample in which `key` is set to `value` or removed. There is one copy for each
 /// instance of the section, the last instance first.
 fn samples(section: &str, key: &str, value: Option<&str>) -> Vec<String> {
@@ -265,7 +260,7 @@ fn each_section_is_read_with_the_keys_that_the_manual_lists() {
     for section in SECTIONS {
         let header = section.header();
         let wrong = samples(&header, "qqqqqqqqqqqqqqqqqqqqqqqq", Some("1"));
-        let errors = parse(&wrong[0]).expect_err("no such key");
+        let errors = parse_whole(&wrong[0]).expect_err("no such key");
         let (_, hint) = errors.split_once("valid keys: ").expect(&errors);
         let mut known: Vec<&str> = hint.lines().next().unwrap_or_default().split(", ").collect();
         let mut listed: Vec<&str> = (section.keys)().iter().map(|key| key.name).collect();
@@ -284,12 +279,12 @@ fn omitting_a_key_equals_setting_its_default() {
             MissingKeyBehaviour::Value(default) => {
                 let with = samples(&section, key.name, Some(&key.to_toml(default)));
                 let is_same = |(with, without): (&String, &String)| {
-                    parse(with).is_ok_and(|with| parse(without) == Ok(with))
+                    parse_whole(with).is_ok_and(|with| parse_whole(without) == Ok(with))
                 };
                 assert!(with.iter().zip(&without).any(is_same), "{name}: {default} is not the default");
             }
             MissingKeyBehaviour::Described(meaning) if !meaning.starts_with("required") => {}
-            _ => assert!(without.iter().any(|text| parse(text).is_err()), "{name} may be missing"),
+            _ => assert!(without.iter().any(|text| parse_whole(text).is_err()), "{name} may be missing"),
         }
     }
 }
@@ -300,7 +295,7 @@ fn errors_name_the_ranges_and_choices() {
         let name = format!("{section} {}", key.name);
         let errors = |value: &str| {
             let texts = samples(&section, key.name, Some(&key.to_toml(value)));
-            let found: Vec<String> = texts.iter().filter_map(|text| parse(text).err()).collect();
+            let found: Vec<String> = texts.iter().filter_map(|text| parse_whole(text).err()).collect();
             found.join("\n")
         };
         if let Some([low, high]) = key.range() {
@@ -320,14 +315,14 @@ fn errors_name_the_ranges_and_choices() {
 
 #[test]
 fn a_reload_applies_a_key_unless_it_is_declared_to_need_a_restart() {
-    let running = parse(SAMPLE).expect("the sample is valid");
+    let running = parse_whole(SAMPLE).expect("the sample is valid");
     for (section, key) in keys() {
         let name = format!("{section} {}", key.name);
         assert!(!key.description.is_empty(), "{name} has no doc comment");
         let candidates = candidates(key);
         let texts = candidates.iter().flat_map(|value| samples(&section, key.name, Some(value)));
         let changed = texts
-            .filter_map(|text| parse(&text).ok())
+            .filter_map(|text| parse_whole(&text).ok())
             .find(|config| *config != running)
             .unwrap_or_else(|| panic!("{name} needs an example that changes the sample: {candidates:?}"));
         let reload = ReloadDiff::between(&running, &changed);

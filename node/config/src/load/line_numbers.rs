@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use toml_edit::{Document, Item, TomlError, Value};
+use toml_edit::{Document, Item, TableLike, TomlError, Value};
 
 /// No known key has a longer path, in bytes. The children of a longer path are not indexed, because each
 /// entry would store a copy of that path.
@@ -120,7 +120,7 @@ impl KeyIndexer {
         }
     }
 
-    fn keys(&mut self, path: &str, table: &toml_edit::Table) {
+    fn keys(&mut self, path: &str, table: &dyn TableLike) {
         for (name, _) in table.iter() {
             let Some((key, item)) = table.get_key_value(name) else {
                 continue;
@@ -140,16 +140,7 @@ impl KeyIndexer {
                     self.value(&path, value);
                 }
             }
-            Value::InlineTable(table) => {
-                for (name, _) in table.iter() {
-                    let Some((key, item)) = table.get_key_value(name) else {
-                        continue;
-                    };
-                    let path = join(path, name);
-                    self.note(path.clone(), key.span());
-                    self.item(&path, item);
-                }
-            }
+            Value::InlineTable(table) => self.keys(path, table),
             Value::String(_)
             | Value::Integer(_)
             | Value::Float(_)

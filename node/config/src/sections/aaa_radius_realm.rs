@@ -348,10 +348,8 @@ choices! { TransportName { Self::Udp => "udp", Self::Tls => "tls" } }
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
-    use crate::LoadError;
+    use crate::test_config::parse_with;
 
     const BASE: &str = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n\
                         [[lac]]\nname = \"a\"\nhost_name = \"a*\"\nradius = [\"of-lac\"]\n\
@@ -364,10 +362,7 @@ mod tests {
                            [[realm]]\nname = \"local\"\n";
 
     fn parse(text: &str) -> Result<Config, Vec<String>> {
-        Config::parse(Path::new("h.toml"), text, []).map_err(|error| match error {
-            LoadError::Mistakes(errors) => errors.iter().map(ToString::to_string).collect(),
-            LoadError::Read { .. } => unreachable!("parse reads nothing"),
-        })
+        parse_with(text, &[])
     }
 
     #[test]

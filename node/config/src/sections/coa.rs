@@ -116,20 +116,15 @@ pub fn check(config: &Config, reader: &Reader) {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
-    use crate::{LoadError, ReloadDiff};
+    use crate::ReloadDiff;
+    use crate::test_config::parse_with;
 
     const BASE: &str = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n\
                         [[lac]]\nname = \"a\"\nhost_name = \"a*\"\n";
 
     fn parse(text: &str) -> Result<Config, Vec<String>> {
-        let text = format!("{BASE}{text}");
-        Config::parse(Path::new("h.toml"), &text, []).map_err(|error| match error {
-            LoadError::Mistakes(errors) => errors.iter().map(ToString::to_string).collect(),
-            LoadError::Read { .. } => unreachable!("parse reads nothing"),
-        })
+        parse_with(&format!("{BASE}{text}"), &[])
     }
 
     #[test]

@@ -202,15 +202,14 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
 #[cfg(test)]
 mod tests {
     use std::assert_matches;
-    use std::path::Path;
 
     use super::*;
+    use crate::test_config::parse_whole;
 
     const BASE: &str = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n";
 
     fn parse(more: &str) -> Result<Config, String> {
-        let none = std::iter::empty::<(String, String)>();
-        Config::parse(Path::new("h.toml"), &format!("{BASE}{more}"), none).map_err(|error| error.to_string())
+        parse_whole(&format!("{BASE}{more}"))
     }
 
     #[test]

@@ -142,13 +142,12 @@ pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = String> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
+    use crate::test_config::parse_whole;
 
     fn parse(text: &str) -> Result<Config, String> {
         let pool = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n";
-        Config::parse(Path::new("h.toml"), &(pool.to_owned() + text), []).map_err(|error| error.to_string())
+        parse_whole(&(pool.to_owned() + text))
     }
 
     #[test]

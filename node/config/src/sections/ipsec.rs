@@ -122,6 +122,7 @@ pub(crate) fn networks(lac: &LacConfig) -> Vec<IpNet> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test_config::parse_whole;
 
     const CARRIER: &str = "[[lac]]\nname = \"carrier\"\naddresses = [\"198.51.100.0/24\"]\n";
     const ROUTED: &str = "[[lac]]\nname = \"apn\"\naddresses = [\"10.0.0.0/8\"]\nipsec = \"routed\"\n";
@@ -130,7 +131,7 @@ mod tests {
 
     fn parse(parts: &[&str]) -> Result<Config, String> {
         let text = format!("[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n{}", parts.concat());
-        Config::parse(std::path::Path::new("test.toml"), &text, []).map_err(|error| error.to_string())
+        parse_whole(&text)
     }
 
     #[test]

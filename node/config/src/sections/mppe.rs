@@ -55,9 +55,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
-    use super::*;
+    use crate::test_config::parse_whole;
 
     #[test]
     fn mppe_without_ms_chap_v2_is_an_error() {
@@ -67,7 +65,7 @@ mod tests {
                  [[lac]]\nname = \"l\"\nhost_name = \"*\"\nmppe = \"{lac}\"\n\
                  [[user]]\nname = \"u\"\npassword = \"pw\"\nmppe = \"{user}\"\n"
             );
-            Config::parse(Path::new("h.toml"), &text, []).map(drop).map_err(|error| error.to_string())
+            parse_whole(&text).map(drop)
         };
         assert_eq!(parse("ms-chap-v2", "required", "optional"), Ok(()));
         assert_eq!(parse("pap", "off", "off"), Ok(()));

@@ -81,12 +81,13 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test_config::parse_whole;
 
     fn parse(more: &str) -> Result<Config, String> {
         let text = format!(
             "[[pool]]\nname = 'p'\nprefixes = ['100.64.0.0/24']\n[[lac]]\nname = 'a'\nhost_name = '*'\n{more}"
         );
-        Config::parse("f".as_ref(), &text, []).map_err(|error| error.to_string())
+        parse_whole(&text)
     }
 
     #[test]

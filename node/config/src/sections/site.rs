@@ -194,9 +194,8 @@ impl Config {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
+    use crate::test_config::parse_whole;
 
     fn parse(keys: &str) -> Result<Config, String> {
         let text = format!(
@@ -204,7 +203,7 @@ mod tests {
              [[forward]]\nname = \"taken\"\nrealms = [\"a\"]\nendpoints = [\"192.0.2.7\"]\n\
              [[site]]\nuser = \"us\"\npassword = \"x\"\n{keys}"
         );
-        Config::parse(Path::new("h.toml"), &text, []).map_err(|error| error.to_string())
+        parse_whole(&text)
     }
 
     #[test]

@@ -160,13 +160,14 @@ fn common_rules(versions: &[Version], keys: &[(&str, bool)], s: &Section<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test_config::parse_whole;
 
     fn parse(lac: &str, site: &str) -> Result<Config, String> {
         let text = format!(
             "[[pool]]\nname = 'p'\nprefixes = ['100.64.0.0/24']\n[[lac]]\nname = 'l'\nhost_name = '*'\n{lac}\n\
              [[site]]\nname = 's'\nendpoints = ['192.0.2.8']\nuser = 'u'\npassword = 'p'\n{site}"
         );
-        Config::parse("h.toml".as_ref(), &text, []).map_err(|error| error.to_string())
+        parse_whole(&text)
     }
 
     #[test]

@@ -89,15 +89,9 @@ pub(crate) fn check_user(own: &InfrastructureAddresses, index: usize, user: &Use
 
 #[cfg(test)]
 mod tests {
-    use crate::Config;
-    use std::path::Path;
-
     use super::*;
     use crate::AddressConflict;
-
-    fn parse(text: &str) -> Result<Config, String> {
-        Config::parse(Path::new("h.toml"), text, []).map_err(|error| error.to_string())
-    }
+    use crate::test_config::parse_whole;
 
     fn with(more: &str) -> String {
         format!(
@@ -110,7 +104,7 @@ mod tests {
         let text = with("[ppp]\naddress_conflict = \"replace\"\n")
             + "[[user]]\nname = \"ada\"\npassword = \"x\"\naddress = \"203.0.113.7\"\n\
                routes = [\"192.0.2.0/28 5\", \"2001:db8::/48\"]\n";
-        let config = parse(&text).expect("valid config");
+        let config = parse_whole(&text).expect("valid config");
         assert_eq!(config.ppp.address_conflict, AddressConflict::Replace);
         let routes: Vec<_> =
             config.users[0].routes.iter().map(|route| (route.net.to_string(), route.metric)).collect();
@@ -121,7 +115,7 @@ mod tests {
     #[test]
     fn fixed_address_block_may_contain_a_pool_but_not_a_listen_address() {
         let with_block = |block| {
-            parse(&with(&format!(
+            parse_whole(&with(&format!(
                 "[node]\nlisten = ['192.0.2.1:1701']\n[login]\nfixed_blocks = ['{block}']\n"
             )))
         };
@@ -151,23 +145,23 @@ mod tests {
         ] {
             let text_of =
                 with("") + &format!("[[user]]\nname = \"a\"\npassword = \"x\"\nroutes = [\"{route}\"]\n");
-            let error = parse(&text_of).expect_err(route);
+            let error = parse_whole(&text_of).expect_err(route);
             assert!(error.contains(text), "{error}");
         }
     }
 
     #[test]
     fn pool_must_not_contain_own_or_reserved_addresses() {
-        let error = parse(&with(
+        let error = parse_whole(&with(
             "[node]\nlisten = [\"100.64.0.9:1701\"]\n[anycast]\naddresses = [\"100.64.0.9\"]\nneighbours = [\"100.64.0.8\"]\n",
         ))
         .expect_err("a mistake");
         assert!(error.contains("100.64.0.0/24 contains 100.64.0.9"), "{error}");
-        let error =
-            parse(&with("").replace("100.64.0.0/24", "127.0.0.0/24")).expect_err("nobody reaches these");
+        let error = parse_whole(&with("").replace("100.64.0.0/24", "127.0.0.0/24"))
+            .expect_err("nobody reaches these");
         assert!(error.contains("the loopback"), "{error}");
         let anycast = with("[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"100.64.0.8\"]\n");
-        let error = parse(&anycast).expect_err("a router's");
+        let error = parse_whole(&anycast).expect_err("a router's");
         assert!(error.contains("a router in anycast.neighbours"), "{error}");
     }
 }

@@ -1,4 +1,5 @@
 use super::*;
+use crate::test_config::parse_whole;
 
 const ANSWER: &str = "lac = 'l'\n";
 const STATIC: &str =
@@ -12,7 +13,7 @@ fn parse(wires: &[&str]) -> Result<Config, String> {
     for (number, keys) in wires.iter().enumerate() {
         text += &format!("[[pseudowire]]\nname = 'w{number}'\ntrunk = 'eth3'\n{keys}\n");
     }
-    Config::parse("h.toml".as_ref(), &text, []).map_err(|error| error.to_string())
+    parse_whole(&text)
 }
 
 #[test]

@@ -1,4 +1,4 @@
-use crate::Config;
+use crate::test_config::parse_whole;
 
 const FILE: &str = r#"
 [ppp]
@@ -35,10 +35,6 @@ unverified_realms = ["isp.example"]
 const VRF: &str = "[[vrf]]\nname = \"red\"\nid = 1\ndevice = \"red\"\n";
 const REALM: &str = "[[realm]]\nname = \"isp.example\"\nradius = [\"default\"]\n";
 
-fn parse(text: &str) -> Result<Config, String> {
-    Config::parse("h.toml".as_ref(), text, []).map_err(|error| error.to_string())
-}
-
 #[test]
 fn settings_that_would_open_a_way_in_are_errors() {
     for (from, to, error) in [
@@ -61,7 +57,7 @@ fn settings_that_would_open_a_way_in_are_errors() {
         (r#"test_password = "test""#, "", "needs a test_password"),
         ("outage_policy", "radius = []\noutage_policy", "no realm of unverified_realms uses RADIUS"),
     ] {
-        let found = parse(&FILE.replace(from, to)).expect_err(error);
+        let found = parse_whole(&FILE.replace(from, to)).expect_err(error);
         assert!(found.contains(error), "{to}: {found}");
     }
 }
@@ -84,7 +80,7 @@ fn private_and_switched_realms_are_excluded_or_get_a_warning() {
         (forward, false, "gets no unverified session"),
         (&format!("{VRF}{stripped}"), false, "gets no unverified session"),
     ] {
-        let config = parse(&format!("{FILE}{more}")).expect(more);
+        let config = parse_whole(&format!("{FILE}{more}")).expect(more);
         assert_eq!(config.has_outage_policy("carrier", b"ada@ISP.example"), is_admitted, "{more}");
         let found = super::warnings(&config).concat();
         assert!(found.contains(warning) && found.is_empty() == warning.is_empty(), "{more}: {found}");
@@ -100,14 +96,14 @@ fn rejected_logins_leave_half_of_the_room_for_an_outage() {
         (FILE.replace("100.65.0.0/16", "100.65.0.0/20").replace("outage_policy = \"basic\"", ""), 10_000),
         (FILE.replace("100.65.0.0/16", "100.65.0.0/20").replace("reject_policy = \"garden\"", ""), 10_000),
     ] {
-        assert_eq!(parse(&file).expect("valid").max_rejected(), expected);
+        assert_eq!(parse_whole(&file).expect("valid").max_rejected(), expected);
     }
 }
 
 #[test]
 fn only_listed_realms_are_admitted() {
     let admitted = |text: &str| {
-        let config = parse(text).expect("valid");
+        let config = parse_whole(text).expect("valid");
         ["", "ada", "ada@isp.example", "ada@isp.example@other"]
             .map(|it| config.has_outage_policy("carrier", it.as_bytes()))
     };
