@@ -205,12 +205,8 @@ impl Endpoint {
 
     /// Updates the server's health. Returns the previous state if the variant has changed.
     pub(super) fn update_health(&mut self, event: Event, now: Duration) -> Option<Health> {
-        let dead_time = match self.settings.status_interval {
-            Some(_) => None,
-            None => Some(self.settings.dead_time),
-        };
         let before = self.health;
-        self.health = before.after(event, now, dead_time);
+        self.health = before.after(event, now, self.settings.trial_delay());
         (before.name() != self.health.name()).then_some(before)
     }
 

@@ -19,7 +19,7 @@ pub(super) fn rank(now: Duration, request: &RadiusRequest, endpoint: &Endpoint) 
     let settings = &endpoint.settings;
     let group = request.groups.iter().position(|group| **group == *settings.group).unwrap_or(usize::MAX);
     let in_order = |class| (class, group, u64::from(settings.priority), endpoint.sent);
-    let dead_time = settings.status_interval.is_none().then_some(settings.dead_time);
+    let dead_time = settings.trial_delay();
     match endpoint.health {
         Health::Alive => in_order(0),
         health @ Health::Dead { .. } if health.may_be_tried(now, dead_time) => in_order(0),

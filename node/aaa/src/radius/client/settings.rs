@@ -85,6 +85,11 @@ impl Settings {
 }
 
 impl EndpointSettings {
+    /// How long a dead server waits for a trial request. `None` if Status-Server tests it instead.
+    pub(super) fn trial_delay(&self) -> Option<Duration> {
+        self.status_interval.is_none().then_some(self.dead_time)
+    }
+
     fn new(server: &RadiusConfig, purpose: AuthOrAccounting, address: SocketAddr) -> Self {
         Self {
             group: server.group.clone(),

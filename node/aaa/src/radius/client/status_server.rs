@@ -52,10 +52,9 @@ impl Client {
     /// Probes a dead server that is due for a trial, but gets no request because a preferred server answers.
     pub(super) fn probe_unused(&mut self, now: Duration, random: Random<'_>, id: EndpointId) {
         let Some(endpoint) = self.endpoints.get_mut(&id) else { return };
-        let dead_time = endpoint.settings.status_interval.is_none().then_some(endpoint.settings.dead_time);
         let last_sent = endpoint.probe.and_then(|slot| endpoint.open.get(&slot)).map(|probe| probe.sent_at);
         let is_due = last_sent.is_none_or(|at| now >= at + endpoint.settings.dead_time);
-        if is_due && endpoint.health.may_be_tried(now, dead_time) {
+        if is_due && endpoint.health.may_be_tried(now, endpoint.settings.trial_delay()) {
             self.replace_probe(now, random, id);
         }
     }
