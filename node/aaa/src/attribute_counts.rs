@@ -98,13 +98,12 @@ impl AttributeCounts {
 #[cfg(test)]
 mod tests {
     use super::super::radius::classification::items;
-    use super::super::radius::{Builder, Code, Packet};
+    use super::super::radius::{Code, Packet};
     use super::*;
+    use crate::fixtures::encoded;
 
     fn note(counts: &mut AttributeCounts, vendor: u32, outcome: Outcome) -> bool {
-        let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
-        builder.vendor(vendor, 200, b"x");
-        let octets = builder.finish_reply(b"s", &[0; 16]).expect("packet fits");
+        let octets = encoded(Code::ACCESS_ACCEPT, |b| _ = b.vendor(vendor, 200, b"x"));
         let item = items(&Packet::parse(&octets).expect("well-formed")).remove(0);
         counts.note(&AttributeResult { item, outcome })
     }

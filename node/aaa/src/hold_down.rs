@@ -58,6 +58,16 @@ impl<N: Copy + Ord> HoldDownTracker<N> {
         rest.free_at > self.expired_until(now)
     }
 
+    /// A whole hold-down that begins now, for a release at log index `index`.
+    pub(super) fn starting(&self, now: Duration, index: u64) -> HoldDown {
+        HoldDown { free_at: (now + HOLD_DOWN_TIME).max(self.not_before), index }
+    }
+
+    /// Returns the previous user of a network in hold-down, unless that user's name is exactly `user`.
+    pub(super) fn other_user(&self, now: Duration, network: N, user: &str) -> Option<&HoldDownEntry> {
+        self.last.get(&network).filter(|last| self.is_active(now, last.rest) && last.user != user)
+    }
+
     /// Starts the hold-down of a network that the table has released.
     pub(super) fn begin(&mut self, now: Duration, network: N, user: &str, rest: HoldDown) {
         for _ in 0..EXPIRED_PER_RELEASE {

@@ -22,6 +22,8 @@ pub mod coa;
 mod default_pools_and_families;
 pub mod filter_names;
 pub mod fixed_networks;
+#[cfg(test)]
+mod fixtures;
 mod free_list;
 mod hold_down;
 pub mod intercept;

@@ -220,29 +220,15 @@ mod tests {
     use holdfast_ppp::Credential;
 
     use super::*;
+    use crate::fixtures::local_user;
 
     fn users() -> LocalUsers {
-        let user = |name: &str, password: &str| UserConfig {
-            vrf: None,
-            line_group: None,
-            name: name.to_owned(),
-            password: holdfast_config::Secret::new(password),
-            address: None,
-            pool: None,
-            max_sessions: None,
-            policy: None,
-            routes: Vec::new(),
-            route_tag: None,
-            mppe: None,
-            ipv4: true,
-            ipv6: UserPrefixes::default(),
-        };
         LocalUsers::new(&[
-            UserConfig { pool: Some("q".to_owned()), max_sessions: Some(2), ..user("ada", "secret") },
+            UserConfig { pool: Some("q".to_owned()), max_sessions: Some(2), ..local_user("ada", "secret") },
             UserConfig {
                 address: Some([10, 0, 0, 2].into()),
                 max_sessions: Some(1),
-                ..user("bob", "builder")
+                ..local_user("bob", "builder")
             },
         ])
     }
@@ -279,21 +265,7 @@ mod tests {
             let users = LocalUsers::new(&[user]);
             users.judge(&pap("ada", b"secret"), |_| 0).expect("accepted")
         };
-        let ada = |ipv4: bool, ipv6: UserPrefixes| UserConfig {
-            vrf: None,
-            line_group: None,
-            mppe: None,
-            policy: None,
-            routes: Vec::new(),
-            route_tag: None,
-            name: "ada".to_owned(),
-            password: holdfast_config::Secret::new("secret"),
-            address: None,
-            pool: None,
-            max_sessions: None,
-            ipv4,
-            ipv6,
-        };
+        let ada = |ipv4, ipv6| UserConfig { ipv4, ipv6, ..local_user("ada", "secret") };
         let both = of(ada(true, UserPrefixes::default()));
         let kinds = [PrefixKind::Link, PrefixKind::Delegated];
         assert_eq!(both.prefixes, kinds.map(|kind| (kind, PrefixAssignment::Pool(None))));

@@ -319,42 +319,17 @@ fn apply_policy(profile: &mut SubscriberProfile, policy: &PolicyConfig, directio
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn policies() -> Policies {
-        let policy = |name: &str, rate: u64, idle: u64| PolicyConfig {
-            vrf: None,
-            multi_line: Default::default(),
-            metric: 0,
-            name: name.to_owned(),
-            rate_up: rate,
-            rate_down: 10 * rate,
-            burst_up: 0,
-            burst_down: 4_000,
-            filters: vec!["no-mail".to_owned()],
-            session_timeout: Duration::ZERO,
-            idle_timeout: Duration::from_secs(idle),
-            line_percent_up: 0,
-            line_percent_down: 0,
-            line_type: Default::default(),
-            line_overhead: None,
-            weight: 1,
-            rate_mode: Default::default(),
-            ipv4: true,
-            aftr_name: None,
-            nat64_prefix: None,
-            dhcpv6_options: Vec::new(),
-        };
-        let filter = |name: &str| FilterConfig {
-            name: name.to_owned(),
-            rules: Vec::new(),
-            answer: Default::default(),
-            portal: None,
-        };
-        let policies = [policy("basic", 1_000_000, 600), policy("fast", 9_000_000, 0)];
-        Policies::new(&policies, &[filter("no-mail"), filter("garden")], None)
+        let config = holdfast_config::test_config::with(
+            "[[policy]]\nname = 'basic'\nrate_up = '1M'\nrate_down = '10M'\nburst_down = 4000\n\
+             filters = ['no-mail']\nidle_timeout = '10m'\n\
+             [[policy]]\nname = 'fast'\nrate_up = '9M'\nrate_down = '90M'\nburst_down = 4000\n\
+             filters = ['no-mail']\n\
+             [[filter]]\nname = 'no-mail'\nrules = []\n[[filter]]\nname = 'garden'\nrules = []\n",
+        );
+        Policies::of(&config)
     }
 
     fn profile(policy: &str, filters: &[&str], rate_up: u64) -> SubscriberProfile {

@@ -37,7 +37,7 @@ use super::address_conflict::{ConflictingSession, DisplacedSession, FixedAddress
 pub use super::free_list::AllocationRequest;
 use super::free_list::HoldDown;
 pub use super::hold_down::HOLD_DOWN_TIME;
-use super::hold_down::{HoldDownEntry, HoldDownTracker};
+use super::hold_down::HoldDownTracker;
 use super::withheld::Withheld;
 
 mod free_addresses;
@@ -237,24 +237,14 @@ impl Pools {
         self.wait
     }
 
-    /// Marks an address as used by a session in the session table.
-    pub fn restore(&mut self, address: Ipv4Addr, user: &str, session: SessionIds) {
-        self.hold_down.end(address);
-        self.hold(address, AddressOwner { user: user.into(), hold: AssignmentState::InUse(session) });
-    }
-
     /// Restores a hold-down from the session table. The address was released at or before log index `index`,
     /// and only `user` may get it until `free_at`.
     pub(crate) fn restore_released(&mut self, address: Ipv4Addr, user: &str, free_at: Duration, index: u64) {
         if !self.held.contains_key(&address) {
-            let user = user.into();
             let rest = HoldDown { free_at, index };
-            let hold = AssignmentState::Reserved(Box::new(AddressReservation {
-                since: Duration::ZERO,
-                rest,
-                session: None,
-            }));
-            self.hold(address, AddressOwner { user, hold });
+            let reservation = Box::new(AddressReservation { since: Duration::ZERO, rest, session: None });
+            let hold = AssignmentState::Reserved(reservation);
+            self.hold(address, AddressOwner { user: user.into(), hold });
             self.free(address, rest);
         }
     }
@@ -301,15 +291,10 @@ impl Pools {
     fn position(&self, name: Option<&str>) -> Result<usize, AllocationError> {
         let Some(name) = name else {
             let first = self.pools.iter().position(|pool| pool.config.default && !pool.config.drain);
-            let all = || {
-                AllocationError::Draining(
-                    self.pools
-                        .iter()
-                        .find(|pool| pool.config.default)
-                        .map_or_else(String::new, |pool| pool.config.name.clone()),
-                )
-            };
-            return first.ok_or_else(all);
+            return first.ok_or_else(|| {
+                let draining = self.pools.iter().find(|pool| pool.config.default);
+                AllocationError::Draining(draining.map_or_else(String::new, |pool| pool.config.name.clone()))
+            });
         };
         match self.pools.iter().position(|pool| pool.config.name == name) {
             None => Err(AllocationError::NoPool(name.to_owned())),
@@ -328,7 +313,7 @@ impl Pools {
         claim: FixedAddressClaim<'_>,
     ) -> Result<Option<DisplacedSession>, AllocationError> {
         self.expire_reservations(now);
-        if let Some(last) = self.last_user(now, address, claim.user)
+        if let Some(last) = self.hold_down.other_user(now, address, claim.user)
             && !self.users.matches(&last.user, claim.user)
             && !last.can_be_reassigned(self.hold_down.horizon(now, claim.horizon))
         {
@@ -363,21 +348,16 @@ impl Pools {
         self.holder(address).is_some_and(|holder| self.users.matches(holder, user))
     }
 
-    /// Returns the previous user of an address in hold-down, unless that user's name is exactly `user`.
-    fn last_user(&self, now: Duration, address: Ipv4Addr, user: &str) -> Option<&HoldDownEntry> {
-        let last = self.hold_down.all().get(&address)?;
-        (self.hold_down.is_active(now, last.rest) && last.user != user).then_some(last)
-    }
-
     /// Returns the previous user of an address that is reserved for `user`, if the session table still holds
     /// the address down under that other name.
     pub fn inherited_from(&self, now: Duration, address: Ipv4Addr, user: &str) -> Option<&str> {
-        self.last_user(now, address, user).map(|last| last.user.as_str())
+        self.hold_down.other_user(now, address, user).map(|last| last.user.as_str())
     }
 
-    /// Marks a reserved address as in use, after the session table has accepted the session.
+    /// Marks an address, reserved or not, as used by a session that the session table has accepted.
     pub fn confirm(&mut self, address: Ipv4Addr, user: &str, session: SessionIds) {
-        self.restore(address, user, session);
+        self.hold_down.end(address);
+        self.hold(address, AddressOwner { user: user.into(), hold: AssignmentState::InUse(session) });
     }
 
     /// Cancels a reservation without starting a hold-down, because the subscriber never had the address. Does
@@ -395,8 +375,7 @@ impl Pools {
     pub fn refused(&mut self, now: Duration, index: u64, address: Ipv4Addr) {
         if let Some(AddressOwner { hold: AssignmentState::Reserved(_), user }) = self.held.get(&address) {
             let user = user.clone();
-            let free_at = (now + HOLD_DOWN_TIME).max(self.hold_down.not_before);
-            self.free(address, HoldDown { free_at, index });
+            self.free(address, self.hold_down.starting(now, index));
             self.last.remove(&self.users.key(&user));
         }
     }
@@ -406,8 +385,7 @@ impl Pools {
     pub fn release(&mut self, now: Duration, index: u64, address: Ipv4Addr, session: SessionIds) {
         let ours = |holder: &&AddressOwner| holder.hold == AssignmentState::InUse(session);
         if let Some(holder) = self.held.get(&address).filter(ours) {
-            let free_at = (now + HOLD_DOWN_TIME).max(self.hold_down.not_before);
-            let rest = HoldDown { free_at, index };
+            let rest = self.hold_down.starting(now, index);
             self.hold_down.begin(now, address, &holder.user, rest);
             self.free(address, rest);
         }
@@ -456,13 +434,8 @@ impl Pools {
     fn add_reservation(&mut self, now: Duration, address: Ipv4Addr, user: &str, session: Option<SessionIds>) {
         let released = self.released.get(&address);
         let rest = released.map_or_else(HoldDown::default, |released| released.rest);
-        self.hold(
-            address,
-            AddressOwner {
-                user: user.into(),
-                hold: AssignmentState::Reserved(Box::new(AddressReservation { since: now, rest, session })),
-            },
-        );
+        let hold = AssignmentState::Reserved(Box::new(AddressReservation { since: now, rest, session }));
+        self.hold(address, AddressOwner { user: user.into(), hold });
         self.reservations.insert((now, address));
     }
 

@@ -22,7 +22,7 @@ use self::free_prefixes::FreePrefixes;
 use super::address_conflict::{ConflictingSession, DisplacedSession, FixedAddressClaim, UserNameMatcher};
 use super::free_list::HoldDown;
 use super::hold_down::HoldDownTracker;
-use super::pool::{AllocationRequest, HOLD_DOWN_TIME, RESERVATION_TIMEOUT};
+use super::pool::{AllocationRequest, RESERVATION_TIMEOUT};
 use super::withheld::Withheld;
 
 mod free_prefixes;
@@ -338,8 +338,7 @@ impl PrefixAllocator {
         for &(_, prefix) in had.iter().filter(|(_, old)| has.iter().all(|(_, new)| new != old)) {
             let ours = |holder: &&PrefixOwner| holder.session == session && holder.reserved.is_none();
             if let Some(holder) = self.held.get(&prefix).filter(ours) {
-                let free_at = (now + HOLD_DOWN_TIME).max(self.hold_down.not_before);
-                let rest = HoldDown { free_at, index };
+                let rest = self.hold_down.starting(now, index);
                 // The table tracks only the larger of a session's nested prefixes.
                 if !within_another(&prefix) {
                     self.hold_down.begin(now, prefix, &holder.user, rest);
@@ -376,8 +375,7 @@ impl PrefixAllocator {
                 self.refused.entry(session).or_default().push(prefix);
             }
             let user = self.held.get(&prefix).map(|holder| holder.user.clone());
-            let free_at = (now + HOLD_DOWN_TIME).max(self.hold_down.not_before);
-            self.free(prefix, HoldDown { free_at, index });
+            self.free(prefix, self.hold_down.starting(now, index));
             self.forget_last(&user.unwrap_or_default(), prefix);
         }
     }

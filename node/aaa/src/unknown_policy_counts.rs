@@ -64,6 +64,7 @@ impl UnknownPolicyCounts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixtures::empty_filter;
 
     #[test]
     fn warning_lists_frequent_names_first_and_name_count_is_bounded() {
@@ -94,13 +95,7 @@ mod tests {
         names.note("gold");
         names.forget_known(&Policies::default());
         assert!(names.warning().is_some());
-        let filter = holdfast_config::FilterConfig {
-            name: "gold".to_owned(),
-            rules: Vec::new(),
-            answer: Default::default(),
-            portal: None,
-        };
-        names.forget_known(&Policies::new(&[], &[filter], None));
+        names.forget_known(&Policies::new(&[], &[empty_filter("gold")], None));
         assert_eq!(names.warning(), None);
     }
 }

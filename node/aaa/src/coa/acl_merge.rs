@@ -91,12 +91,11 @@ fn scope_of(rule: &Rule) -> FilterScope {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_config::FilterConfig;
-
     use super::super::change::parse_coa;
     use super::*;
+    use crate::fixtures::{empty_filter, encoded};
     use crate::radius::rates_and_filters::AttributeContext;
-    use crate::radius::{Builder, Code, Packet};
+    use crate::radius::{Code, Packet};
 
     /// The session's filters and rules after a CoA-Request with these Cisco pairs.
     fn apply_coa(
@@ -104,18 +103,9 @@ mod tests {
         rules: &[&str],
         pairs: &[&str],
     ) -> (Option<Vec<String>>, Option<Vec<String>>) {
-        let configured = ["garden", "mail"].map(|name| FilterConfig {
-            name: name.to_owned(),
-            rules: Vec::new(),
-            answer: Default::default(),
-            portal: None,
-        });
-        let policies = Policies::new(&[], &configured, None);
-        let mut builder = Builder::new(Code::COA_REQUEST, 1);
-        for pair in pairs {
-            builder.vendor(9, 1, pair.as_bytes());
-        }
-        let bytes = builder.finish_request(b"s").expect("packet fits");
+        let policies = Policies::new(&[], &["garden", "mail"].map(empty_filter), None);
+        let bytes =
+            encoded(Code::COA_REQUEST, |b| pairs.iter().for_each(|pair| _ = b.vendor(9, 1, pair.as_bytes())));
         let context = AttributeContext { policies: &policies, ..AttributeContext::default() };
         let reading = parse_coa(&Packet::parse(&bytes).expect("well-formed"), context);
         let mut change = reading.change.expect("valid");

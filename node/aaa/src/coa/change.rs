@@ -239,16 +239,16 @@ mod tests {
     use holdfast_config::radius_attributes::dictionary::Code;
 
     use super::*;
+    use crate::fixtures::encoded;
     use crate::radius::Builder;
 
     fn parse_request(
         read: for<'a> fn(&Packet<'a>, AttributeContext<'_>) -> ParsedRequest<'a>,
         fill: impl FnOnce(&mut Builder),
     ) -> Result<SessionSettingsChange, ErrorCause> {
-        let mut builder = Builder::new(Code::COA_REQUEST, 1);
-        builder.text(1, "bob").octets(33, b"p").octets(24, b"s").u32(55, 7).u32(5, 9);
-        fill(&mut builder);
-        let octets = builder.finish_request(b"s").expect("packet fits");
+        let octets = encoded(Code::COA_REQUEST, |b| {
+            fill(b.text(1, "bob").octets(33, b"p").octets(24, b"s").u32(55, 7).u32(5, 9))
+        });
         let packet = Packet::parse(&octets).expect("well-formed");
         read(&packet, AttributeContext::default()).change.map_err(|refusal| refusal.cause)
     }
@@ -366,9 +366,8 @@ mod tests {
             rates: Vec::new(),
         };
         let context = AttributeContext { settings: &settings, ..AttributeContext::default() };
-        let mut builder = Builder::new(Code::COA_REQUEST, 1);
-        builder.text(1, "bob").text(88, "other-pool").text(25, "gold");
-        let octets = builder.finish_request(b"s").expect("packet fits");
+        let octets =
+            encoded(Code::COA_REQUEST, |b| _ = b.text(1, "bob").text(88, "other-pool").text(25, "gold"));
         let packet = Packet::parse(&octets).expect("well-formed");
         for read in [parse_coa, parse_disconnect] {
             let classes = read(&packet, context).change.map(|change| change.classes);

@@ -253,6 +253,7 @@ mod tests {
 
     use super::*;
     use crate::coa::change::parse_coa;
+    use crate::fixtures::encoded;
     use crate::radius::rates_and_filters::AttributeContext;
     use crate::radius::{Builder, Code};
 
@@ -278,9 +279,7 @@ mod tests {
             ..Grant::default()
         };
         let row = SessionRow { grant, ..SessionRow::default() };
-        let mut builder = Builder::new(Code::COA_REQUEST, 1);
-        fill(&mut builder);
-        let bytes = builder.finish_request(b"s").expect("packet fits");
+        let bytes = encoded(Code::COA_REQUEST, |b| _ = fill(b));
         let packet = Packet::parse(&bytes).expect("well-formed");
         let reading = parse_coa(&packet, AttributeContext::default());
         reading.change.is_ok_and(|change| {

@@ -326,6 +326,7 @@ mod tests {
     use ipnet::Ipv6Net;
 
     use super::*;
+    use crate::fixtures::encoded;
     use crate::radius::Builder;
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
@@ -373,9 +374,7 @@ mod tests {
     }
 
     fn selector_from(fill: impl FnOnce(&mut Builder)) -> Result<SessionSelector, ErrorCause> {
-        let mut builder = Builder::new(Code::DISCONNECT_REQUEST, 1);
-        fill(&mut builder);
-        let octets = builder.finish_request(b"s").expect("packet fits");
+        let octets = encoded(Code::DISCONNECT_REQUEST, fill);
         let packet = Packet::parse(&octets).expect("well-formed");
         parse_selector(&packet, &nas(), HERE).map_err(|refusal| refusal.cause)
     }
@@ -391,23 +390,24 @@ mod tests {
     #[test]
     fn each_identification_attribute_matches_only_the_right_value() {
         let prefix = |text: &str| text.parse::<Ipv6Net>().expect("a prefix");
-        assert!(matches_row(|b| _ = b.text(1, "bob")) && !matches_row(|b| _ = b.text(1, "eve")));
+        let port_id = format!("{}/5", tunnel());
+        let cases: [(u8, &[u8], &[u8]); 9] = [
+            (1, b"bob", b"eve"),
+            (5, &[1, 2, 0, 5], &[1, 2, 0, 6]),
+            (8, &[100, 64, 0, 7], &[100, 64, 0, 8]),
+            (30, b"0190", b"01901"),
+            (31, b"0301234", b"030123"),
+            (44, b"0001-0002", b"0001-0003"),
+            (87, port_id.as_bytes(), b"1/5"),
+            (89, b"line-7", b"line-8"),
+            (96, &[1; 8], &[2; 8]),
+        ];
+        for (kind, right, wrong) in cases {
+            assert!(matches_row(|b| _ = b.octets(kind, right)), "{kind}");
+            assert!(!matches_row(|b| _ = b.octets(kind, wrong)), "{kind}");
+        }
         assert!(matches_row(|b| _ = b.text(1, "bob@isp")), "the user name used in accounting");
-        assert!(matches_row(|b| _ = b.u32(5, 0x0102_0005)) && !matches_row(|b| _ = b.u32(5, 0x0102_0006)));
-        assert!(
-            matches_row(|b| _ = b.ipv4(8, [100, 64, 0, 7].into()))
-                && !matches_row(|b| _ = b.ipv4(8, [100, 64, 0, 8].into()))
-        );
-        assert!(matches_row(|b| _ = b.text(30, "0190")) && !matches_row(|b| _ = b.text(30, "01901")));
-        assert!(matches_row(|b| _ = b.text(31, "0301234")) && !matches_row(|b| _ = b.text(31, "030123")));
-        assert!(
-            matches_row(|b| _ = b.text(44, "0001-0002")) && !matches_row(|b| _ = b.text(44, "0001-0003"))
-        );
         assert!(!matches_row(|b| _ = b.text(50, "any")), "no session is part of a bundle");
-        let id = format!("{}/5", tunnel());
-        assert!(matches_row(|b| _ = b.text(87, &id)) && !matches_row(|b| _ = b.text(87, "1/5")));
-        assert!(matches_row(|b| _ = b.text(89, "line-7")) && !matches_row(|b| _ = b.text(89, "line-8")));
-        assert!(matches_row(|b| _ = b.octets(96, &[1; 8])) && !matches_row(|b| _ = b.octets(96, &[2; 8])));
         assert!(matches_row(|b| _ = b.prefix(97, prefix("2001:db8:1::/64"))));
         assert!(!matches_row(|b| _ = b.prefix(97, prefix("2001:db8:1::/63"))));
         assert!(matches_row(|b| _ = b.prefix(123, prefix("2001:db8:1::/56"))));

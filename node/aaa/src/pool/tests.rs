@@ -5,45 +5,21 @@ mod reconfiguration;
 
 use std::assert_matches;
 
-use holdfast_config::{AddressConflict, PrefixPoolConfig, Secret, UserPrefixes};
+use holdfast_config::AddressConflict;
 use holdfast_protocol::Group;
-use holdfast_protocol::{SessionId, TunnelId};
 
 use super::*;
+use crate::fixtures::{STANDALONE_REQUEST, empty_pool, key, local_user};
 
 const T: fn(u64) -> Duration = Duration::from_secs;
 
 fn pool(name: &str, prefixes: &[&str], gateway: &str) -> PoolConfig {
     let prefixes = prefixes.iter().map(|prefix| prefix.parse().expect("a prefix")).collect();
-    PoolConfig {
-        vrf: None,
-        name: name.to_owned(),
-        prefixes,
-        gateway: address(gateway),
-        default: true,
-        next: None,
-        drain: false,
-        skip_0_and_255: false,
-        ipv6: PrefixPoolConfig::default(),
-    }
+    PoolConfig { prefixes, gateway: address(gateway), ..empty_pool(name) }
 }
 
 fn fixed(name: &str, at: &str) -> UserConfig {
-    UserConfig {
-        vrf: None,
-        line_group: None,
-        name: name.to_owned(),
-        password: Secret::new("x"),
-        address: Some(address(at)),
-        pool: None,
-        max_sessions: None,
-        policy: None,
-        routes: Vec::new(),
-        route_tag: None,
-        mppe: None,
-        ipv4: true,
-        ipv6: UserPrefixes::default(),
-    }
+    UserConfig { address: Some(address(at)), ..local_user(name, "x") }
 }
 
 fn claim(user: &str) -> FixedAddressClaim<'_> {
@@ -54,19 +30,22 @@ fn address(text: &str) -> Ipv4Addr {
     text.parse().expect("valid address")
 }
 
-fn key(session: u16) -> SessionIds {
-    (TunnelId::new(256).expect("nonzero ID"), SessionId::new(session).expect("nonzero ID"))
-}
-
 /// Creates a pool with five addresses, .2 to .6: 10.0.0.0/29 without its network, broadcast and gateway
 /// addresses.
 fn five_address_pool() -> Pools {
     Pools::new(&[pool("p", &["10.0.0.0/29"], "10.0.0.1")], &[])
 }
 
-/// An allocation on a standalone node, which owns all groups.
-const STANDALONE_REQUEST: AllocationRequest<'_> =
-    AllocationRequest { group: Group::new(1), is_own: &|_| true, horizon: u64::MAX };
+fn one_address_pool() -> Pools {
+    Pools::new(&[pool("p", &["10.0.0.2/32"], "10.9.9.9")], &[])
+}
+
+/// Allocates an address for a session that the table then accepts.
+fn connect(pools: &mut Pools, user: &str, session: u16) -> Ipv4Addr {
+    let address = pools.reserve(T(0), None, user, STANDALONE_REQUEST).expect("free");
+    pools.confirm(address, user, key(session));
+    address
+}
 
 fn reserve(pools: &mut Pools, now: u64, user: &str) -> Result<String, AllocationError> {
     pools.reserve(T(now), None, user, STANDALONE_REQUEST).map(|address| address.to_string())
@@ -87,8 +66,7 @@ fn pool_assigns_every_host_once_and_then_reports_exhaustion() {
 fn released_addresses_are_held_down_and_reused_oldest_first() {
     let mut pools = five_address_pool();
     for session in 1..=5 {
-        let address = pools.reserve(T(0), None, &format!("u{session}"), STANDALONE_REQUEST).unwrap();
-        pools.confirm(address, &format!("u{session}"), key(session));
+        connect(&mut pools, &format!("u{session}"), session);
     }
     pools.release(T(10), 0, address("10.0.0.4"), key(3));
     pools.release(T(20), 0, address("10.0.0.2"), key(1));
@@ -102,8 +80,7 @@ fn released_addresses_are_held_down_and_reused_oldest_first() {
 #[test]
 fn returning_user_gets_the_previous_address_immediately() {
     let mut pools = five_address_pool();
-    let first = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
-    pools.confirm(first, "ada", key(1));
+    let first = connect(&mut pools, "ada", 1);
     pools.release(T(1), 0, first, key(1));
     assert_eq!(reserve(&mut pools, 2, "bob").as_deref(), Ok("10.0.0.3"));
     assert_eq!(reserve(&mut pools, 2, "ada").as_deref(), Ok("10.0.0.2"));
@@ -116,9 +93,8 @@ fn returning_user_gets_the_previous_address_immediately() {
 
 #[test]
 fn cancelled_reconnect_does_not_shorten_the_hold_down() {
-    let mut pools = Pools::new(&[pool("p", &["10.0.0.2/32"], "10.9.9.9")], &[]);
-    let only = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
-    pools.confirm(only, "ada", key(1));
+    let mut pools = one_address_pool();
+    let only = connect(&mut pools, "ada", 1);
     pools.release(T(10), 0, only, key(1));
     assert_eq!(pools.reserve(T(11), None, "ada", STANDALONE_REQUEST), Ok(only));
     pools.cancel(only);
@@ -129,15 +105,14 @@ fn cancelled_reconnect_does_not_shorten_the_hold_down() {
 #[test]
 fn unused_address_is_preferred_to_a_released_one() {
     let mut pools = five_address_pool();
-    let first = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
-    pools.confirm(first, "ada", key(1));
+    let first = connect(&mut pools, "ada", 1);
     pools.release(T(1), 0, first, key(1));
     assert_eq!(reserve(&mut pools, 100, "bob").as_deref(), Ok("10.0.0.3"));
 }
 
 #[test]
 fn a_cancelled_reservation_is_free_at_once() {
-    let mut pools = Pools::new(&[pool("p", &["10.0.0.2/32"], "10.9.9.9")], &[]);
+    let mut pools = one_address_pool();
     let only = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
     pools.cancel(only);
     assert_eq!(reserve(&mut pools, 0, "bob").as_deref(), Ok("10.0.0.2"));
@@ -148,7 +123,7 @@ fn a_cancelled_reservation_is_free_at_once() {
 
 #[test]
 fn unconfirmed_reservation_expires() {
-    let mut pools = Pools::new(&[pool("p", &["10.0.0.2/32"], "10.9.9.9")], &[]);
+    let mut pools = one_address_pool();
     reserve(&mut pools, 0, "ada").unwrap();
     assert!(reserve(&mut pools, 659, "bob").is_err());
     assert_eq!(reserve(&mut pools, 660, "bob").as_deref(), Ok("10.0.0.2"));
@@ -157,8 +132,8 @@ fn unconfirmed_reservation_expires() {
 #[test]
 fn restored_addresses_are_not_assigned_again() {
     let mut pools = five_address_pool();
-    pools.restore(address("10.0.0.2"), "ada", key(1));
-    pools.restore(address("192.0.2.1"), "of-no-pool", key(2));
+    pools.confirm(address("10.0.0.2"), "ada", key(1));
+    pools.confirm(address("192.0.2.1"), "of-no-pool", key(2));
     assert_eq!(reserve(&mut pools, 0, "bob").as_deref(), Ok("10.0.0.3"));
     assert_eq!(pools.holder(address("192.0.2.1")), Some("of-no-pool"));
     pools.release(T(0), 0, address("192.0.2.1"), key(2));
@@ -203,10 +178,8 @@ fn named_pool_allocates_from_all_its_prefixes() {
 #[test]
 fn reload_keeps_existing_assignments() {
     let mut pools = five_address_pool();
-    let ada = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
-    pools.confirm(ada, "ada", key(1));
-    let bob = pools.reserve(T(0), None, "bob", STANDALONE_REQUEST).unwrap();
-    pools.confirm(bob, "bob", key(2));
+    let ada = connect(&mut pools, "ada", 1);
+    let bob = connect(&mut pools, "bob", 2);
     pools.release(T(1), 0, bob, key(2));
     pools.configure(&[pool("p", &["10.0.0.0/29", "10.5.0.7/32"], "10.0.0.1")], &[fixed("eve", "10.0.0.4")]);
     let picked: Vec<_> = (0..3).map(|user| reserve(&mut pools, 2, &format!("u{user}")).unwrap()).collect();
@@ -376,10 +349,9 @@ fn address_is_reassigned_only_after_members_stop_forwarding_to_it() {
         (32 + WAIT, INDEX - 1, "bob", true),
         (32, u64::MAX, "bob", true),
     ] {
-        let mut pools = Pools::new(&[pool("p", &["10.0.0.2/32"], "10.9.9.9")], &[]);
+        let mut pools = one_address_pool();
         pools.set_isolation_wait(T(WAIT));
-        let only = pools.reserve(T(0), None, "ada", STANDALONE_REQUEST).unwrap();
-        pools.confirm(only, "ada", key(1));
+        let only = connect(&mut pools, "ada", 1);
         pools.release(T(100), INDEX, only, key(1));
         // A cancelled reconnect does not affect the hold-down.
         assert_eq!(pools.reserve(T(100), None, "ada", STANDALONE_REQUEST), Ok(only));
@@ -432,7 +404,7 @@ fn extended_hold_down_applies_to_dynamic_and_fixed_assignments() {
     for (now, user, gets) in [(599, "bob", false), (600, "bob", true), (11, "ada", true)] {
         let only = address("10.0.0.2");
         let released = || {
-            let mut pools = Pools::new(&[pool("p", &["10.0.0.2/32"], "10.9.9.9")], &[]);
+            let mut pools = one_address_pool();
             pools.confirm(only, "ada", key(1));
             pools.extend_hold_down(&holdfast_cluster::Table::new(), T(0), T(600));
             pools.release(T(10), 7, only, key(1));

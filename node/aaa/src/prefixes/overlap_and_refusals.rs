@@ -74,8 +74,7 @@ impl PrefixAllocator {
     /// Returns the previous user of a prefix that is reserved for `user`, if the session table still holds
     /// the prefix down under that other name.
     pub fn inherited_from(&self, now: Duration, prefix: Ipv6Net, user: &str) -> Option<&str> {
-        let last = self.hold_down.all().get(&prefix)?;
-        (self.hold_down.is_active(now, last.rest) && last.user != user).then_some(last.user.as_str())
+        self.hold_down.other_user(now, prefix, user).map(|last| last.user.as_str())
     }
 
     /// Whether this is a single address inside a prefix that is assigned or held down. The table would refuse a claim

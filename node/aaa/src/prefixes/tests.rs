@@ -2,11 +2,12 @@
 
 use std::assert_matches;
 
-use holdfast_config::{AddressConflict, PrefixPoolConfig, Secret, UserPrefixes};
+use holdfast_config::{AddressConflict, PrefixPoolConfig, UserPrefixes};
 use holdfast_lns::subscriber_profile::PrefixAssignment;
-use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use holdfast_protocol::Group;
 
 use super::*;
+use crate::fixtures::{STANDALONE_REQUEST, empty_pool, key, local_user};
 
 const T: fn(u64) -> Duration = Duration::from_secs;
 const ANY: PrefixAssignment = PrefixAssignment::Pool(None);
@@ -17,53 +18,13 @@ fn net(text: &str) -> Ipv6Net {
 }
 
 fn pool(name: &str, link: &[&str], delegated: &[&str]) -> PoolConfig {
-    PoolConfig {
-        vrf: None,
-        default: true,
-        next: None,
-        drain: false,
-        skip_0_and_255: false,
-        name: name.to_owned(),
-        prefixes: Vec::new(),
-        gateway: std::net::Ipv4Addr::UNSPECIFIED,
-        ipv6: PrefixPoolConfig {
-            link: link.iter().map(|text| net(text)).collect(),
-            delegated: delegated.iter().map(|text| net(text)).collect(),
-            delegated_length: 56,
-        },
-    }
+    let [link, delegated] = [link, delegated].map(|texts| texts.iter().map(|text| net(text)).collect());
+    PoolConfig { ipv6: PrefixPoolConfig { link, delegated, delegated_length: 56 }, ..empty_pool(name) }
 }
 
 fn user(name: &str, delegated: &str) -> UserConfig {
-    UserConfig {
-        vrf: None,
-        line_group: None,
-        policy: None,
-        routes: Vec::new(),
-        route_tag: None,
-        name: name.to_owned(),
-        password: Secret::new("x"),
-        address: None,
-        pool: None,
-        max_sessions: None,
-        mppe: None,
-        ipv4: true,
-        ipv6: UserPrefixes { delegated_prefix: Some(net(delegated)), ..UserPrefixes::default() },
-    }
-}
-
-fn key(session: u16) -> SessionIds {
-    (TunnelId::new(256).expect("nonzero ID"), SessionId::new(session).expect("nonzero ID"))
-}
-
-fn all(_: Group) -> bool {
-    true
-}
-
-use holdfast_protocol::Group;
-
-fn request_for_group(group: Group) -> AllocationRequest<'static> {
-    AllocationRequest { group, is_own: &all, horizon: u64::MAX }
+    let ipv6 = UserPrefixes { delegated_prefix: Some(net(delegated)), ..UserPrefixes::default() };
+    UserConfig { ipv6, ..local_user(name, "x") }
 }
 
 fn claim(session: SessionIds, user: &str, conflict: AddressConflict) -> FixedAddressClaim<'_> {
@@ -91,17 +52,17 @@ impl PrefixAllocator {
     /// Reserves a dynamic or fixed prefix, with the default conflict policy.
     fn assign(
         &mut self,
-        now: Duration,
-        session: SessionIds,
+        now: u64,
+        session: u16,
         user: &str,
         purpose: PrefixKind,
         assignment: &PrefixAssignment,
-        request: AllocationRequest<'_>,
     ) -> Result<Option<Ipv6Net>, PrefixError> {
+        let (now, session) = (T(now), key(session));
         let claim = claim(session, user, AddressConflict::default());
         match assignment {
             PrefixAssignment::Pool(pool) => {
-                self.reserve(now, (session, user), (purpose, pool.as_deref()), request, &[])
+                self.reserve(now, (session, user), (purpose, pool.as_deref()), STANDALONE_REQUEST, &[])
             }
             PrefixAssignment::Fixed(net) => {
                 self.reserve_fixed(now, purpose, *net, claim, None).map(|_| Some(*net))
@@ -112,9 +73,10 @@ impl PrefixAllocator {
 
 /// Allocates a link prefix for a session of group 1.
 fn link(prefixes: &mut PrefixAllocator, now: u64, session: u16, user: &str) -> Ipv6Net {
-    let assigned =
-        prefixes.assign(T(now), key(session), user, PrefixKind::Link, &ANY, request_for_group(Group::new(1)));
-    assigned.expect("one is free").expect("there is a pool")
+    prefixes
+        .assign(now, session, user, PrefixKind::Link, &ANY)
+        .expect("one is free")
+        .expect("there is a pool")
 }
 
 #[test]
@@ -129,9 +91,7 @@ fn sessions_get_distinct_prefixes_from_their_tunnel_groups_part_of_the_pool() {
     ]
     .map(|(session, purpose)| {
         let user = format!("user {session}");
-        prefixes
-            .assign(T(0), key(session), &user, purpose, &ANY, request_for_group(Group::new(1)))
-            .expect("one is free")
+        prefixes.assign(0, session, &user, purpose, &ANY).expect("one is free")
     });
     let expected =
         ["2001:db8:100:100::/64", "2001:db8:201::/56", "2001:db8:100:101::/64", "2001:db8:201:100::/56"];
@@ -158,16 +118,8 @@ fn repeated_request_of_a_session_returns_the_same_prefix() {
 #[test]
 fn missing_prefix_pool_is_an_error_only_if_it_was_named() {
     let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/48"], &[])], &[]);
-    let mut assign = |assignment: &PrefixAssignment| {
-        prefixes.assign(
-            T(0),
-            key(1),
-            "ada",
-            PrefixKind::Delegated,
-            assignment,
-            request_for_group(Group::new(1)),
-        )
-    };
+    let mut assign =
+        |assignment: &PrefixAssignment| prefixes.assign(0, 1, "ada", PrefixKind::Delegated, assignment);
     assert_eq!(assign(&ANY), Ok(None));
     let named = PrefixAssignment::Pool(Some("p".to_owned()));
     assert_eq!(assign(&named), Err(PrefixError::NoPool("p".to_owned())));
@@ -181,8 +133,7 @@ fn pool_assigns_every_prefix_and_then_reports_exhaustion() {
     given.sort();
     given.dedup();
     assert_eq!(given.len(), 4);
-    let refused =
-        prefixes.assign(T(0), key(5), "5", PrefixKind::Link, &ANY, request_for_group(Group::new(1)));
+    let refused = prefixes.assign(0, 5, "5", PrefixKind::Link, &ANY);
     assert_eq!(refused, Err(PrefixError::Exhausted { pool: "p".to_owned(), length: 64 }));
     assert_eq!(prefixes.status(T(0))[0].exhausted, 1);
 }
@@ -194,16 +145,11 @@ fn released_prefix_is_held_down_except_for_its_previous_user() {
     prefixes.store(T(0), 1, key(1), "ada", NONE, [Some(only), None]);
     prefixes.store(T(10), 2, key(1), "", [Some(only), None], NONE);
     assert_eq!(prefixes.status(T(10))[0].resting, 1);
-    let mut other = |now: u64| {
-        prefixes.assign(T(now), key(2), "bob", PrefixKind::Link, &ANY, request_for_group(Group::new(1)))
-    };
+    let mut other = |now: u64| prefixes.assign(now, 2, "bob", PrefixKind::Link, &ANY);
     assert!(other(11).is_err() && other(40).is_err());
     assert_eq!(link(&mut prefixes, 12, 3, "ada"), only);
     prefixes.abandon(key(3));
-    assert_eq!(
-        prefixes.assign(T(60), key(2), "bob", PrefixKind::Link, &ANY, request_for_group(Group::new(1))),
-        Ok(Some(only))
-    );
+    assert_eq!(prefixes.assign(60, 2, "bob", PrefixKind::Link, &ANY), Ok(Some(only)));
 }
 
 #[test]
@@ -213,13 +159,14 @@ fn prefix_is_not_reassigned_before_all_nodes_apply_the_release() {
     let only = link(&mut prefixes, 0, 1, "ada");
     prefixes.store(T(0), 1, key(1), "ada", NONE, [Some(only), None]);
     prefixes.store(T(10), 7, key(1), "", [Some(only), None], NONE);
-    let behind = AllocationRequest { horizon: 6, ..request_for_group(Group::new(1)) };
-    let mut other =
-        |now: u64, request| prefixes.assign(T(now), key(2), "bob", PrefixKind::Link, &ANY, request);
-    assert!(other(60, behind).is_err());
-    assert!(other(60, AllocationRequest { horizon: 7, ..behind }).is_ok());
+    let is_free = |prefixes: &mut PrefixAllocator, now, owner, horizon| {
+        let request = AllocationRequest { horizon, ..STANDALONE_REQUEST };
+        prefixes.reserve(T(now), owner, (PrefixKind::Link, None), request, &[]).is_ok()
+    };
+    assert!(!is_free(&mut prefixes, 60, (key(2), "bob"), 6));
+    assert!(is_free(&mut prefixes, 60, (key(2), "bob"), 7));
     prefixes.abandon(key(2));
-    assert!(prefixes.assign(T(700), key(3), "eve", PrefixKind::Link, &ANY, behind).is_ok());
+    assert!(is_free(&mut prefixes, 700, (key(3), "eve"), 6));
 }
 
 #[test]
@@ -245,16 +192,8 @@ fn prefix_rejected_by_the_table_is_held_down() {
     let second = link(&mut prefixes, 0, 1, "ada");
     assert_ne!(second, first);
     prefixes.store(T(1), 10, key(1), "ada", NONE, [Some(second), None]);
-    assert!(
-        prefixes
-            .assign(T(1), key(2), "bob", PrefixKind::Link, &ANY, request_for_group(Group::new(1)))
-            .is_err()
-    );
-    assert!(
-        prefixes
-            .assign(T(60), key(2), "bob", PrefixKind::Link, &ANY, request_for_group(Group::new(1)))
-            .is_ok()
-    );
+    assert!(prefixes.assign(1, 2, "bob", PrefixKind::Link, &ANY).is_err());
+    assert!(prefixes.assign(60, 2, "bob", PrefixKind::Link, &ANY).is_ok());
 }
 
 #[test]
@@ -264,14 +203,7 @@ fn fixed_prefix_is_exclusive_and_moves_to_the_users_new_session() {
     let mut prefixes = PrefixAllocator::new(&pools, &[user("ada", "2001:db8:200::/56")]);
     let assignment = PrefixAssignment::Fixed(fixed);
     let mut assign = |session: u16, user: &str, assignment: &PrefixAssignment| {
-        prefixes.assign(
-            T(0),
-            key(session),
-            user,
-            PrefixKind::Delegated,
-            assignment,
-            request_for_group(Group::new(1)),
-        )
+        prefixes.assign(0, session, user, PrefixKind::Delegated, assignment)
     };
     // Others get the rest of the pool.
     assert_eq!(assign(1, "bob", &ANY), Ok(Some(net("2001:db8:200:100::/56"))));
@@ -279,14 +211,7 @@ fn fixed_prefix_is_exclusive_and_moves_to_the_users_new_session() {
     assert_eq!(assign(3, "ada", &assignment), Ok(Some(fixed)));
     assert_matches!(assign(4, "eve", &assignment), Err(PrefixError::Taken { .. }));
     prefixes.store(T(1), 1, key(3), "ada", NONE, [None, Some(fixed)]);
-    let again = prefixes.assign(
-        T(2),
-        key(5),
-        "ada",
-        PrefixKind::Delegated,
-        &assignment,
-        request_for_group(Group::new(1)),
-    );
+    let again = prefixes.assign(2, 5, "ada", PrefixKind::Delegated, &assignment);
     assert_eq!((again, prefixes.user_of(fixed)), (Ok(Some(fixed)), Some(key(3))));
     // The table moves the prefix to the new session, and the end of the stale session does not free it.
     prefixes.store(T(3), 2, key(5), "ada", NONE, [None, Some(fixed)]);
@@ -328,15 +253,7 @@ fn fixed(
     assignment: &str,
 ) -> Result<(), PrefixError> {
     let assignment = PrefixAssignment::Fixed(net(assignment));
-    let assigned = prefixes.assign(
-        T(now),
-        key(session),
-        user,
-        PrefixKind::Delegated,
-        &assignment,
-        request_for_group(Group::new(1)),
-    );
-    assigned.map(drop)
+    prefixes.assign(now, session, user, PrefixKind::Delegated, &assignment).map(drop)
 }
 
 #[test]
@@ -369,7 +286,7 @@ fn pool_skips_prefixes_that_overlap_a_fixed_prefix() {
     prefixes.store(T(0), 1, key(1), "ada", NONE, [None, Some(net("2001:db8:100::/63"))]);
     prefixes.store(T(0), 1, key(2), "bob", NONE, [None, Some(net("2001:db8:100:2::/72"))]);
     assert_eq!(link(&mut prefixes, 1, 3, "eve"), net("2001:db8:100:3::/64"));
-    let full = prefixes.assign(T(1), key(4), "cid", PrefixKind::Link, &ANY, request_for_group(Group::new(1)));
+    let full = prefixes.assign(1, 4, "cid", PrefixKind::Link, &ANY);
     assert_matches!(full, Err(PrefixError::Exhausted { .. }));
 }
 
@@ -492,7 +409,8 @@ fn session_gets_and_keeps_one_prefix_from_each_of_two_pools() {
     let login = |prefixes: &mut PrefixAllocator, names: &[&str]| {
         let mut assigned = Vec::new();
         for name in names {
-            let (from, request) = ((PrefixKind::Link, Some(*name)), request_for_group(Group::new(0)));
+            let from = (PrefixKind::Link, Some(*name));
+            let request = AllocationRequest { group: Group::new(0), ..STANDALONE_REQUEST };
             let prefix = prefixes.reserve(T(0), (key(1), "ada"), from, request, &assigned);
             assigned.extend(prefix.expect("a free prefix"));
         }

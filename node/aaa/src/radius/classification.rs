@@ -186,11 +186,10 @@ fn split_commands(mut rest: &[u8]) -> Vec<&[u8]> {
 mod tests {
     use super::super::{Builder, Code};
     use super::*;
+    use crate::fixtures::encoded;
 
     fn formatted_items(write: impl FnOnce(&mut Builder)) -> Vec<String> {
-        let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
-        write(&mut builder);
-        let octets = builder.finish_reply(b"s", &[0; 16]).expect("packet fits");
+        let octets = encoded(Code::ACCESS_ACCEPT, write);
         let shown = |item: ClassifiedAttribute<'_>| {
             let name = item.name.to_string().replace("Cisco-AVPair ", "");
             format!("{name} <{}>", item.value.value.escape_ascii())

@@ -1,9 +1,11 @@
 //! Tests of the selection of a VRF.
 
 use holdfast_config::test_config;
+use holdfast_lns::rows::ipv6::PrefixKind;
 
 use super::*;
 use crate::Policies;
+use crate::fixtures::{STANDALONE_REQUEST, key};
 
 #[test]
 fn the_most_specific_setting_wins_and_a_reseller_stays_in_its_vrfs() {
@@ -242,22 +244,14 @@ fn pools_skip_the_addresses_of_servers() {
     let (mut pools, mut prefixes) = Default::default();
     configure_pools(&config, &mut pools, &mut prefixes);
     let (now, pool) = (Duration::ZERO, Some("small"));
-    let group = holdfast_protocol::Group::new(1);
-    let request = crate::pool::AllocationRequest { group, is_own: &|_| true, horizon: u64::MAX };
+    let request = STANDALONE_REQUEST;
     let addresses =
         (0..9).map_while(|user| pools.default.reserve(now, pool, &user.to_string(), request).ok());
     assert_eq!(std::collections::BTreeSet::from_iter(addresses.map(|it| it.octets()[3])), [3, 5, 6].into());
     let links = (1..9).map_while(|id| {
-        let ids = holdfast_protocol::TunnelId::new(1).zip(holdfast_protocol::SessionId::new(id))?;
         prefixes
             .default
-            .reserve(
-                now,
-                (ids, &id.to_string()),
-                (holdfast_lns::rows::ipv6::PrefixKind::Link, pool),
-                request,
-                &[],
-            )
+            .reserve(now, (key(id), &id.to_string()), (PrefixKind::Link, pool), request, &[])
             .ok()?
     });
     assert_eq!(Vec::from_iter(links.map(|net| net.to_string())), ["2001:db8:0:1::/64"]);

@@ -15,10 +15,7 @@ fn draining_pool_keeps_existing_addresses_and_assigns_no_new_ones() {
         [first, pool("q", &["10.1.0.0/29"], "10.1.0.1")]
     };
     let mut pools = Pools::new(&configs(false), &[]);
-    let (ada, bob) =
-        (reserve_from(&mut pools, None, "ada").unwrap(), reserve_from(&mut pools, None, "bob").unwrap());
-    pools.confirm(ada, "ada", key(1));
-    pools.confirm(bob, "bob", key(2));
+    let (ada, bob) = (connect(&mut pools, "ada", 1), connect(&mut pools, "bob", 2));
     pools.configure(&configs(true), &[]);
     pools.release(T(1), 0, bob, key(2));
     assert_eq!(
@@ -41,8 +38,7 @@ fn draining_pool_keeps_existing_addresses_and_assigns_no_new_ones() {
 fn pool_is_full_while_all_its_addresses_are_held() {
     let small = || pool("p", &["10.0.0.0/31"], "10.9.0.1");
     let mut pools = Pools::new(&[small()], &[]);
-    let ada = reserve_from(&mut pools, None, "ada").unwrap();
-    pools.confirm(ada, "ada", key(1));
+    connect(&mut pools, "ada", 1);
     assert!(!pools.has_full_pool(), "a confirmed reservation counts once");
     let bob = reserve_from(&mut pools, None, "bob").unwrap();
     assert!(pools.has_full_pool());

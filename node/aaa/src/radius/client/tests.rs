@@ -106,6 +106,19 @@ impl ClientFixture {
         sent_request
     }
 
+    /// Submits a login for each token.
+    fn submit_logins(&mut self, tokens: impl IntoIterator<Item = u64>) {
+        for token in tokens {
+            self.submit(login_request(token, "bob")).expect("taken");
+        }
+    }
+
+    /// Submits a login, and returns the first packet that was sent since the outputs were last taken.
+    fn send_login(&mut self, token: u64, name: &str) -> SentPacket {
+        self.submit(login_request(token, name)).expect("taken");
+        self.sent().remove(0)
+    }
+
     /// Advances time until the client produces an output, but by at most `limit`.
     fn advance_until_output(&mut self, limit: Duration) {
         let end = self.now + limit;
@@ -210,8 +223,7 @@ fn request_completes_with_a_valid_reply() {
 #[test]
 fn retransmissions_are_the_same_octets_at_growing_intervals() {
     let mut bench = ClientFixture::new(vec![server(1, 1)]);
-    bench.submit(login_request(7, "bob")).expect("taken");
-    let first = bench.sent().remove(0);
+    let first = bench.send_login(7, "bob");
     let began = bench.now;
     let mut waits = Vec::new();
     for _ in 0..2 {
@@ -229,8 +241,7 @@ fn retransmissions_are_the_same_octets_at_growing_intervals() {
 fn request_fails_over_and_first_valid_reply_wins() {
     for late in [false, true] {
         let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
-        bench.submit(login_request(7, "bob")).expect("taken");
-        let first = bench.sent().remove(0);
+        let first = bench.send_login(7, "bob");
         let all = bench.run_for_seconds(15);
         let packets = sent(&all);
         let second = packets.last().expect("sent again").clone();
@@ -250,8 +261,7 @@ fn request_fails_over_and_first_valid_reply_wins() {
 #[test]
 fn s_152_the_first_valid_reply_decides() {
     let mut bench = ClientFixture::new(vec![server(1, 1)]);
-    bench.submit(login_request(7, "bob")).expect("taken");
-    let sent = bench.sent().remove(0);
+    let sent = bench.send_login(7, "bob");
     bench.reply(&sent, Code::ACCESS_ACCEPT, signed);
     bench.reply(&sent, Code::ACCESS_REJECT, signed);
     assert_eq!(bench.answers(), [(7, Code::ACCESS_ACCEPT)]);
@@ -263,8 +273,7 @@ fn s_152_the_first_valid_reply_decides() {
 #[test]
 fn s_150_unverifiable_replies_are_dropped() {
     let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
-    bench.submit(login_request(7, "bob")).expect("taken");
-    let request = bench.sent().remove(0);
+    let request = bench.send_login(7, "bob");
     let timeout = bench.client.poll_timeout();
     let right = reply(&request, Code::ACCESS_ACCEPT, SECRET, signed);
     bench.deliver(&request, &reply(&request, Code::ACCESS_ACCEPT, b"other", signed));
@@ -300,21 +309,15 @@ fn s_151_message_authenticator_requirement_is_enforced() {
         let mut bench =
             ClientFixture::new(vec![EndpointSettings { message_authenticator: requirement, ..server(1, 1) }]);
         for (token, signs) in [(1, false), (2, true), (3, false)] {
-            bench.submit(login_request(token, "bob")).expect("taken");
-            let sent = bench.sent().remove(0);
-            bench.reply(&sent, Code::ACCESS_ACCEPT, |builder| {
-                if signs {
-                    builder.message_authenticator();
-                }
-            });
+            let sent = bench.send_login(token, "bob");
+            bench.reply(&sent, Code::ACCESS_ACCEPT, if signs { signed } else { |_: &mut Builder| {} });
             let counted = expected[usize::try_from(token).expect("small") - 1];
             assert_eq!(!bench.answers().is_empty(), counted, "{requirement:?}, {token}");
             bench.client.forget(token);
         }
     }
     let mut bench = ClientFixture::new(vec![server(1, 1)]);
-    bench.submit(login_request(1, "bob")).expect("taken");
-    let sent = bench.sent().remove(0);
+    let sent = bench.send_login(1, "bob");
     bench.reply(&sent, Code::ACCESS_ACCEPT, |builder| {
         builder.message_authenticator().octets(33, b"proxy");
     });
@@ -345,25 +348,19 @@ fn dead_server_is_skipped_and_then_tested_with_one_request() {
     bench.reply(sent(&all).last().expect("sent"), Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.health(), ["dead", "alive"]);
     bench.outputs.clear();
-    let chosen_host = |bench: &mut ClientFixture, token: u64| {
-        bench.submit(login_request(token, "bob")).expect("taken");
-        let sent = bench.sent();
-        to_host(&sent[0])
-    };
-    assert_eq!(chosen_host(&mut bench, 2), 2);
+    assert_eq!(to_host(&bench.send_login(2, "bob")), 2);
     bench.client.forget(2);
     bench.run_for_seconds(31);
-    assert_eq!(chosen_host(&mut bench, 3), 1, "the dead time has expired");
+    assert_eq!(to_host(&bench.send_login(3, "bob")), 1, "the dead time has expired");
     assert_eq!(bench.health(), ["on trial", "alive"]);
-    assert_eq!(chosen_host(&mut bench, 4), 2, "one at a time");
+    assert_eq!(to_host(&bench.send_login(4, "bob")), 2, "one at a time");
     bench.client.forget(4);
     let all = bench.run_for_seconds(3);
     assert_eq!(to_host(&sent(&all)[0]), 2, "one try on trial");
     assert_eq!(bench.health(), ["dead", "alive"]);
     bench.client.forget(3);
     bench.run_for_seconds(31);
-    bench.submit(login_request(5, "bob")).expect("taken");
-    let request = bench.sent().remove(0);
+    let request = bench.send_login(5, "bob");
     bench.reply(&request, Code::ACCESS_REJECT, signed);
     assert_eq!(bench.health(), ["alive", "alive"]);
 }
@@ -376,8 +373,7 @@ fn longest_dead_server_is_tried_first_if_all_are_dead() {
         .expect("taken");
     bench.run_for_seconds(29);
     assert_eq!(bench.health(), ["dead", "dead"]);
-    bench.submit(login_request(2, "ada")).expect("taken");
-    let first = bench.sent().remove(0);
+    let first = bench.send_login(2, "ada");
     assert_eq!(to_host(&first), 1);
     let all = bench.run_for_seconds(3);
     assert_eq!(to_host(&sent(&all)[0]), 2, "each gets one try");
@@ -390,24 +386,16 @@ fn longest_dead_server_is_tried_first_if_all_are_dead() {
 #[test]
 fn a_suspect_server_comes_after_those_that_are_alive() {
     let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
-    for token in 0..3 {
-        bench.submit(login_request(token, "bob")).expect("taken");
-    }
+    bench.submit_logins(0..3);
     bench.run_for_seconds(3);
     assert_eq!(bench.health(), ["suspect", "alive"]);
-    bench.submit(login_request(9, "ada")).expect("taken");
-    assert_eq!(to_host(&bench.sent()[0]), 2);
+    assert_eq!(to_host(&bench.send_login(9, "ada")), 2);
 }
 
 #[test]
 fn servers_of_equal_priority_are_used_round_robin() {
     let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 1), server(3, 2)]);
-    let hosts: Vec<u32> = (0..4)
-        .map(|token| {
-            bench.submit(login_request(token, "bob")).expect("taken");
-            to_host(&bench.sent()[0])
-        })
-        .collect();
+    let hosts = [0, 1, 2, 3].map(|token| to_host(&bench.send_login(token, "bob")));
     assert_eq!(hosts, [1, 2, 1, 2]);
 }
 
@@ -436,12 +424,10 @@ fn server_groups_are_tried_in_order() {
 #[test]
 fn resubmitted_request_is_merged_if_identical_and_replaced_if_not() {
     let mut bench = ClientFixture::new(vec![server(1, 1)]);
-    bench.submit(login_request(7, "bob")).expect("taken");
-    let first = bench.sent().remove(0);
+    let first = bench.send_login(7, "bob");
     bench.submit(login_request(7, "bob")).expect("joined");
     assert_eq!(bench.sent(), []);
-    bench.submit(login_request(7, "ada")).expect("taken");
-    let second = bench.sent().remove(0);
+    let second = bench.send_login(7, "ada");
     bench.reply(&first, Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.answers(), []);
     bench.reply(&second, Code::ACCESS_REJECT, signed);
@@ -452,9 +438,7 @@ fn resubmitted_request_is_merged_if_identical_and_replaced_if_not() {
 fn requests_are_queued_while_the_window_is_full() {
     let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
     let first = congestion_window::INITIAL_WINDOW as u64;
-    for token in 0..first {
-        bench.submit(login_request(token, "bob")).expect("taken");
-    }
+    bench.submit_logins(0..first);
     let sent = bench.sent();
     assert_eq!(sent.len(), congestion_window::INITIAL_WINDOW);
     let waiter = Arc::new(());
@@ -477,9 +461,7 @@ fn requests_are_queued_while_the_window_is_full() {
 fn queued_request_fails_over_when_its_server_becomes_suspect() {
     let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
     let first = congestion_window::INITIAL_WINDOW as u64;
-    for token in 0..=first {
-        bench.submit(login_request(token, "bob")).expect("taken");
-    }
+    bench.submit_logins(0..=first);
     bench.outputs.clear();
     let all = bench.run_for_seconds(3);
     assert_eq!(bench.health(), ["suspect", "alive"]);
@@ -492,9 +474,7 @@ fn queued_request_fails_over_when_its_server_becomes_suspect() {
 #[test]
 fn additional_sockets_are_used_under_load() {
     let mut bench = ClientFixture::new(vec![server(1, 1)]);
-    for token in 0..600 {
-        bench.submit(login_request(token, "bob")).expect("taken");
-    }
+    bench.submit_logins(0..600);
     let mut waiting: std::collections::VecDeque<SentPacket> = bench.sent().into();
     let mut sockets = BTreeSet::new();
     while let Some(sent) = waiting.pop_front() {
@@ -525,7 +505,7 @@ fn late_reply_with_a_reused_identifier_does_not_suggest_a_wrong_secret() {
 #[test]
 fn queued_login_reports_the_wrong_secret_of_those_ahead() {
     let mut bench = ClientFixture::new(vec![server(1, 1)]);
-    (0..100).for_each(|token| bench.submit(login_request(token, "bob")).expect("taken"));
+    bench.submit_logins(0..100);
     let first = bench.sent().remove(0);
     bench.deliver(&first, &reply(&first, Code::ACCESS_ACCEPT, b"other", signed));
     bench.run_for_seconds(3);
@@ -559,11 +539,11 @@ fn queued_logins_with_little_patience_reach_the_backup() {
 fn lost_requests_do_not_block_a_server_that_has_answered_a_probe() {
     let probed = EndpointSettings { status_interval: Some(Duration::from_secs(6)), ..server(1, 1) };
     let mut bench = ClientFixture::new(vec![probed]);
-    (0..16).for_each(|token| bench.submit(login_request(token, "bob")).expect("taken"));
+    bench.submit_logins(0..16);
     let probe = sent(&bench.run_for_seconds(10)).pop().expect("sent");
     bench.reply(&probe, Code::ACCESS_ACCEPT, signed);
     assert_eq!((bench.health(), bench.client.under_way()), (vec!["alive"], 16));
-    (16..66).for_each(|token| bench.submit(login_request(token, "bob")).expect("taken"));
+    bench.submit_logins(16..66);
     assert_eq!(answer_at(&mut bench, 1, 1), 50);
 }
 
@@ -574,7 +554,7 @@ fn requests_do_not_queue_at_a_dead_backup_while_the_primary_answers() {
     bench.submit(login_request(0, "bob")).expect("taken");
     bench.run_for_seconds(5);
     assert_eq!((answer_at(&mut bench, 1, 9), bench.health()), (1, vec!["alive", "dead"]));
-    (1..=16).for_each(|token| bench.submit(login_request(token, "bob")).expect("taken"));
+    bench.submit_logins(1..=16);
     let last = bench.sent().pop().expect("sent");
     bench.reply(&last, Code::ACCESS_ACCEPT, signed);
     assert_eq!(answer_at(&mut bench, 1, 5), 15);
@@ -584,9 +564,7 @@ fn requests_do_not_queue_at_a_dead_backup_while_the_primary_answers() {
 fn requests_are_bounded() {
     let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 1), server(3, 1), server(4, 1)]);
     let limit = u64::try_from(EXCHANGES_MAX).expect("small");
-    for token in 0..limit {
-        bench.submit(login_request(token, "bob")).expect("taken");
-    }
+    bench.submit_logins(0..limit);
     assert_eq!(bench.submit(login_request(limit, "bob")), Err(SubmitError::TooMany));
 }
 
@@ -604,8 +582,7 @@ fn status_server_detects_that_a_server_has_recovered() {
     assert!(probes.len() >= 3, "{}", probes.len());
     assert!(probes.iter().all(|probe| probe.octets[0] == 12 && to_host(probe) == 1));
     assert_ne!(probes[0].octets[4..20], probes[1].octets[4..20], "each is new");
-    bench.submit(login_request(2, "bob")).expect("taken");
-    assert_eq!(to_host(&bench.sent()[0]), 2, "no real request is risked");
+    assert_eq!(to_host(&bench.send_login(2, "bob")), 2, "no real request is risked");
     bench.reply(&probes[0], Code::ACCESS_ACCEPT, |_| {});
     assert_eq!(bench.health()[0], "dead", "a reply to an old probe is ignored");
     bench.reply(probes.last().expect("some"), Code::ACCESS_ACCEPT, |_| {});
@@ -617,8 +594,7 @@ fn status_server_detects_that_a_server_has_recovered() {
 #[test]
 fn reload_moves_only_the_requests_of_removed_servers() {
     let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
-    bench.submit(login_request(1, "bob")).expect("taken");
-    let first = bench.sent().remove(0);
+    let first = bench.send_login(1, "bob");
     bench.configure(vec![server(2, 2), server(3, 3)]);
     assert!(bench.outputs.contains(&Output::Close(first.endpoint)));
     bench.outputs.clear();
@@ -643,18 +619,14 @@ fn request_fails_when_a_reload_removes_its_last_server() {
 #[test]
 fn a_suspect_server_is_tried_again() {
     let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
-    for token in 0..3 {
-        bench.submit(login_request(token, "bob")).expect("taken");
-    }
+    bench.submit_logins(0..3);
     bench.run_for_seconds(3);
     (0..3).for_each(|token| bench.client.forget(token));
     assert_eq!(bench.health(), ["suspect", "alive"]);
     bench.run_for_seconds(31);
-    bench.submit(login_request(8, "ada")).expect("taken");
-    let request = bench.sent().remove(0);
+    let request = bench.send_login(8, "ada");
     assert_eq!(to_host(&request), 1);
-    bench.submit(login_request(9, "eve")).expect("taken");
-    assert_eq!(to_host(&bench.sent()[0]), 2, "one at a time");
+    assert_eq!(to_host(&bench.send_login(9, "eve")), 2, "one at a time");
     bench.reply(&request, Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.health(), ["alive", "alive"]);
 }
@@ -666,7 +638,7 @@ fn dead_backup_recovers_although_the_primary_takes_all_requests() {
     bench.submit(login_request(0, "bob")).expect("taken");
     bench.run_for_seconds(5);
     assert_eq!((answer_at(&mut bench, 1, 40), bench.health()), (1, vec!["alive", "dead"]));
-    (1..=5).for_each(|token| bench.submit(login_request(token, "bob")).expect("taken"));
+    bench.submit_logins(1..=5);
     let to_backup = Vec::from_iter(bench.sent().into_iter().filter(|packet| to_host(packet) == 2));
     assert_eq!(Vec::from_iter(to_backup.iter().map(|packet| packet.octets[0])), [12], "one Status-Server");
     bench.reply(&to_backup[0], Code::ACCESS_ACCEPT, signed);

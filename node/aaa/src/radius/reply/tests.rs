@@ -1,5 +1,6 @@
 //! Tests of how Access-Accept and Access-Reject packets are interpreted.
 
+use std::assert_matches;
 use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 
@@ -12,6 +13,7 @@ use proptest::prelude::*;
 use super::addresses_dns_and_mtu::{NAS_PICKS, USER_PICKS};
 use super::*;
 use crate::Policies;
+use crate::fixtures::encoded;
 use crate::radius::Builder;
 
 fn request_info() -> AccessRequestInfo<'static> {
@@ -34,9 +36,7 @@ fn interpret_reply(
     request: &AccessRequestInfo<'_>,
     write: impl FnOnce(&mut Builder),
 ) -> (LoginDecision, Vec<String>) {
-    let mut builder = Builder::new(code, 1);
-    write(&mut builder);
-    let octets = builder.finish_reply(b"s", &[0; 16]).expect("packet fits");
+    let octets = encoded(code, write);
     let ParsedReply { decision, findings, .. } = read(&Packet::parse(&octets).expect("well-formed"), request);
     let invalid = findings.iter().filter(|finding| matches!(finding.outcome, Outcome::Invalid(_)));
     (decision, invalid.map(ToString::to_string).collect())
@@ -60,12 +60,17 @@ fn accept(write: impl FnOnce(&mut Builder)) -> Result<SubscriberProfile, String>
     }
 }
 
-/// Asserts that a reply is accepted, and returns its invalid attributes.
-fn invalid_attributes(write: impl FnOnce(&mut Builder)) -> Vec<String> {
-    match interpret_reply(Code::ACCESS_ACCEPT, &request_info(), write) {
-        (LoginDecision::Accept(_), invalid) => invalid,
+#[track_caller]
+fn refusal_of(code: Code, write: impl FnOnce(&mut Builder)) -> AccessRejectReason {
+    match interpret_reply(code, &request_info(), write).0 {
+        LoginDecision::Refuse(refusal) => refusal,
         other => panic!("{other:?}"),
     }
+}
+
+/// The session timeout, the idle timeout and the interim interval, in seconds.
+fn timers(SubscriberProfile { grant, .. }: &SubscriberProfile) -> (u32, u32, u32) {
+    (grant.session_timeout_s(), grant.idle_timeout_s(), grant.interim_interval_s())
 }
 
 /// The IPv6 networks and pools of a profile, in their order.
@@ -129,14 +134,7 @@ fn all_known_reply_attributes_are_applied() {
         (20_000_000, 5_000_000, 1400)
     );
     assert_eq!(profile.message, b"welcome");
-    assert_eq!(
-        (
-            profile.grant.session_timeout_s(),
-            profile.grant.idle_timeout_s(),
-            profile.grant.interim_interval_s()
-        ),
-        (3600, 600, 300)
-    );
+    assert_eq!(timers(&profile), (3600, 600, 300));
     assert_eq!(profile.max_sessions, None, "Port-Limit is about the links of a bundle");
     assert_eq!(profile.interface_id, Some([1; 8]));
     assert_eq!(prefixes(&profile), "Link 2001:db8:1::/64, Delegated 2001:db8:100::/56");
@@ -152,16 +150,11 @@ fn all_known_reply_attributes_are_applied() {
 #[test]
 fn special_addresses_and_pool_attributes_select_a_pool() {
     for picks in [NAS_PICKS, USER_PICKS] {
-        let profile = accept(|b| {
-            b.ipv4(8, picks).text(88, "gold");
-        });
+        let profile = accept(|b| _ = b.ipv4(8, picks).text(88, "gold"));
         assert_eq!(profile.expect("accepted").ipv4, Some(AddressAssignment::Pool(Some("gold".to_owned()))));
     }
     let pool = |vendor: u32, kind: u8, text: &str| {
-        let profile = accept(|b| {
-            b.vendor(vendor, kind, text.as_bytes());
-        });
-        profile.expect("accepted").ipv4
+        accept(|b| _ = b.vendor(vendor, kind, text.as_bytes())).expect("accepted").ipv4
     };
     assert_eq!(pool(9, 1, "ip:addr-pool=silver"), Some(AddressAssignment::Pool(Some("silver".to_owned()))));
     assert_eq!(pool(4874, 2, "bronze"), Some(AddressAssignment::Pool(Some("bronze".to_owned()))));
@@ -169,21 +162,14 @@ fn special_addresses_and_pool_attributes_select_a_pool() {
 
 #[test]
 fn ipv6_pool_attributes_select_prefix_pools() {
-    let profile = accept(|b| {
-        b.text(100, "link").text(171, "pd");
-    })
-    .expect("accepted");
+    let profile = accept(|b| _ = b.text(100, "link").text(171, "pd")).expect("accepted");
     assert_eq!(prefixes(&profile), "Link pool link, Delegated pool pd");
 }
 
 #[test]
 fn vendor_rate_attributes_are_applied() {
     let rates = |vendor: u32, pairs: &[(u8, &[u8])]| {
-        let profile = accept(|b| {
-            for (kind, value) in pairs {
-                b.vendor(vendor, *kind, value);
-            }
-        });
+        let profile = accept(|b| pairs.iter().for_each(|(kind, value)| _ = b.vendor(vendor, *kind, value)));
         profile.map(|profile| (profile.grant.service.rate_up, profile.grant.service.rate_down))
     };
     let mega = &1_000_000_u32.to_be_bytes()[..];
@@ -205,11 +191,8 @@ fn vendor_rate_attributes_are_applied() {
 #[test]
 fn s_154_unsupported_service_is_treated_as_a_reject() {
     for (kind, value) in [(6, 1), (6, 8), (7, 2)] {
-        let decision = decide(Code::ACCESS_ACCEPT, &request_info(), |b| {
-            b.u32(kind, value).text(18, "no");
-        });
-        let Ok(LoginDecision::Refuse(refusal)) = decision else { panic!("{kind}={value}: {decision:?}") };
-        assert!(refusal.why.is_some());
+        let refusal = refusal_of(Code::ACCESS_ACCEPT, |b| _ = b.u32(kind, value).text(18, "no"));
+        assert!(refusal.why.is_some(), "{kind}={value}");
         assert_eq!(refusal.message, b"no");
     }
 }
@@ -217,21 +200,9 @@ fn s_154_unsupported_service_is_treated_as_a_reject() {
 /// Session-Timeout 0 means no limit, and an interim interval below the minimum is raised.
 #[test]
 fn s_156_zero_timeouts_are_unlimited_and_short_interims_are_raised() {
-    let profile = accept(|b| {
-        b.u32(27, 0).u32(28, 0).u32(85, 1);
-    })
-    .expect("accepted");
-    assert_eq!(
-        (
-            profile.grant.session_timeout_s(),
-            profile.grant.idle_timeout_s(),
-            profile.grant.interim_interval_s()
-        ),
-        (0, 0, 60)
-    );
-    let none = accept(|b| {
-        b.u32(85, 0);
-    });
+    let profile = accept(|b| _ = b.u32(27, 0).u32(28, 0).u32(85, 1)).expect("accepted");
+    assert_eq!(timers(&profile), (0, 0, 60));
+    let none = accept(|b| _ = b.u32(85, 0));
     assert_eq!(none.expect("accepted").grant.interim_interval_s(), 0);
 }
 
@@ -292,38 +263,32 @@ fn cisco_pairs_give_the_first_and_the_second_dns_server() {
 
 #[test]
 fn harmless_invalid_attributes_are_ignored_and_reported() {
-    let wrong = |write: &dyn Fn(&mut Builder) -> &mut Builder| {
-        let named = invalid_attributes(|b| {
-            write(b);
-        });
-        assert_eq!(named.len(), 1, "{named:?}");
-        named[0].clone()
-    };
-    let begins = |text: String, beginning: &str| assert!(text.starts_with(beginning), "{text}");
-    begins(wrong(&|b| b.octets(8, &[1])), "Framed-IP-Address: must be an IPv4 address");
-    begins(wrong(&|b| b.ipv4(8, [127, 0, 0, 1].into())), "Framed-IP-Address: must be a valid host address");
-    begins(wrong(&|b| b.ipv4(8, [224, 0, 0, 1].into())), "Framed-IP-Address: must be a valid host address");
-    begins(
-        wrong(&|b| b.ipv4(8, [10, 0, 0, 1].into()).ipv4(9, [255, 0, 255, 0].into())),
-        "Framed-IP-Netmask: must be a contiguous netmask",
-    );
-    begins(wrong(&|b| b.u32(12, 63)), "Framed-MTU: must be 64");
-    begins(wrong(&|b| b.u32(12, 65_536)), "Framed-MTU: must be 64");
-    begins(wrong(&|b| b.text(22, "10.0.0.0/33 0.0.0.0 1")), "Framed-Route");
-    begins(wrong(&|b| b.text(99, "fast")), "Framed-IPv6-Route");
-    begins(wrong(&|b| b.octets(96, &[0; 8])), "Framed-Interface-Id");
-    begins(wrong(&|b| b.octets(97, &[0, 64])), "Framed-IPv6-Prefix: must be a unicast address or prefix");
-    begins(wrong(&|b| b.octets(123, &[0, 200])), "Delegated-IPv6-Prefix");
-    begins(wrong(&|b| b.vendor(311, 28, &[0; 4])), "MS-Primary-DNS-Server");
-    begins(
-        wrong(&|b| {
-            for _ in 0..=ROUTES_MAX {
-                b.text(22, "10.0.0.0/24 0.0.0.0 1");
-            }
-            b
-        }),
-        "Framed-Route: a subscriber may have at most 64 routes",
-    );
+    let cases: [ErrorCase<'_>; 13] = [
+        (&|b| _ = b.octets(8, &[1]), "Framed-IP-Address: must be an IPv4 address"),
+        (&|b| _ = b.ipv4(8, [127, 0, 0, 1].into()), "Framed-IP-Address: must be a valid host address"),
+        (&|b| _ = b.ipv4(8, [224, 0, 0, 1].into()), "Framed-IP-Address: must be a valid host address"),
+        (
+            &|b| _ = b.ipv4(8, [10, 0, 0, 1].into()).ipv4(9, [255, 0, 255, 0].into()),
+            "Framed-IP-Netmask: must be a contiguous netmask",
+        ),
+        (&|b| _ = b.u32(12, 63), "Framed-MTU: must be 64"),
+        (&|b| _ = b.u32(12, 65_536), "Framed-MTU: must be 64"),
+        (&|b| _ = b.text(22, "10.0.0.0/33 0.0.0.0 1"), "Framed-Route"),
+        (&|b| _ = b.text(99, "fast"), "Framed-IPv6-Route"),
+        (&|b| _ = b.octets(96, &[0; 8]), "Framed-Interface-Id"),
+        (&|b| _ = b.octets(97, &[0, 64]), "Framed-IPv6-Prefix: must be a unicast address or prefix"),
+        (&|b| _ = b.octets(123, &[0, 200]), "Delegated-IPv6-Prefix"),
+        (&|b| _ = b.vendor(311, 28, &[0; 4]), "MS-Primary-DNS-Server"),
+        (
+            &|b| (0..=ROUTES_MAX).for_each(|_| _ = b.text(22, "10.0.0.0/24 0.0.0.0 1")),
+            "Framed-Route: a subscriber may have at most 64 routes",
+        ),
+    ];
+    for (write, beginning) in cases {
+        let (decision, invalid) = interpret_reply(Code::ACCESS_ACCEPT, &request_info(), write);
+        assert_matches!(decision, LoginDecision::Accept(_), "{beginning}");
+        assert_matches!(&invalid[..], [only] if only.starts_with(beginning), "{beginning}");
+    }
 }
 
 #[test]
@@ -331,49 +296,38 @@ fn ms_chap_accept_requires_a_valid_ms_chap2_success() {
     let ms_chap = AccessRequestInfo { ms_chap: true, ..request_info() };
     let proof = format!("S={}", "0123456789ABCDEF0123456789ABCDEF01234567");
     let accepted = decide(Code::ACCESS_ACCEPT, &ms_chap, |b| {
-        b.vendor(311, 26, format!("\x07{proof} M=hello").as_bytes());
+        _ = b.vendor(311, 26, format!("\x07{proof} M=hello").as_bytes())
     });
     let Ok(LoginDecision::Accept(profile)) = accepted else { panic!("{accepted:?}") };
     assert_eq!(profile.ms_chap_success, Some(proof.into_bytes()));
     let missing = decide(Code::ACCESS_ACCEPT, &ms_chap, |_| {});
     assert!(missing.expect_err("no proof").contains("missing, but required"));
-    let broken = decide(Code::ACCESS_ACCEPT, &ms_chap, |b| {
-        b.vendor(311, 26, b"\x07S=xyz");
-    });
+    let broken = decide(Code::ACCESS_ACCEPT, &ms_chap, |b| _ = b.vendor(311, 26, b"\x07S=xyz"));
     assert!(broken.is_err());
 }
 
 #[test]
 fn rejects_and_challenges_refuse_the_login_with_their_message() {
     let rejected = decide(Code::ACCESS_REJECT, &request_info(), |b| {
-        b.text(18, "unpaid").vendor(311, 2, b"\x07E=649 R=0 C=00 V=3 M=other");
+        _ = b.text(18, "unpaid").vendor(311, 2, b"\x07E=649 R=0 C=00 V=3 M=other")
     });
     let expected = AccessRejectReason { message: b"unpaid".to_vec(), ms_chap_error: Some(649), why: None };
     assert_eq!(rejected, Ok(LoginDecision::Refuse(expected)));
-    let with_message = decide(Code::ACCESS_REJECT, &request_info(), |b| {
-        b.vendor(311, 2, b"\x07E=648 R=0 V=3 M=expired");
-    });
-    let Ok(LoginDecision::Refuse(refusal)) = with_message else { panic!("{with_message:?}") };
+    let refusal = refusal_of(Code::ACCESS_REJECT, |b| _ = b.vendor(311, 2, b"\x07E=648 R=0 V=3 M=expired"));
     assert_eq!((refusal.message.as_slice(), refusal.ms_chap_error), (&b"expired"[..], Some(648)));
-    let challenged = decide(Code::ACCESS_CHALLENGE, &request_info(), |b| {
-        b.octets(24, b"state").text(18, "token?");
-    });
-    let Ok(LoginDecision::Refuse(refusal)) = challenged else { panic!("{challenged:?}") };
+    let refusal = refusal_of(Code::ACCESS_CHALLENGE, |b| _ = b.octets(24, b"state").text(18, "token?"));
     assert!(refusal.why.is_some_and(|why| why.contains("Access-Challenge")));
-    let overlong = decide(Code::ACCESS_REJECT, &request_info(), |b| {
-        b.octets(18, &[b'x'; 200]).octets(18, &[b'y'; 200]);
-    });
-    let Ok(LoginDecision::Refuse(refusal)) = overlong else { panic!("{overlong:?}") };
+    let refusal =
+        refusal_of(Code::ACCESS_REJECT, |b| _ = b.octets(18, &[b'x'; 200]).octets(18, &[b'y'; 200]));
     assert_eq!(refusal.message.len(), 255);
 }
 
 #[test]
 fn nas_filter_rules_are_reassembled_and_validated() {
     let (first, second) = ("permit in tcp from any to 192.0.2.1 80", "deny in ip from any to any");
-    let rules = |fill: &dyn Fn(&mut Builder)| match decide(Code::ACCESS_ACCEPT, &request_info(), fill) {
-        Ok(LoginDecision::Accept(profile)) => Ok(profile.grant.service.rules),
-        Ok(other) => panic!("{other:?}"),
-        Err(wrong) => Err(wrong.to_string()),
+    let rules = |fill: &dyn Fn(&mut Builder)| match decide(Code::ACCESS_ACCEPT, &request_info(), fill)? {
+        LoginDecision::Accept(profile) => Ok::<_, String>(profile.grant.service.rules),
+        other => panic!("{other:?}"),
     };
     let together = format!("{first}\0{second}");
     let (start, end) = together.split_at(50);
@@ -390,10 +344,7 @@ fn nas_filter_rules_are_reassembled_and_validated() {
         let error = rules(&|b| _ = b.octets(92, wrong)).expect_err("it is none");
         assert!(error.contains("NAS-Filter-Rule"), "{error}");
     }
-    let many = rules(&|b| {
-        (0..65).for_each(|_| _ = b.octets(92, b"deny in 1 from any to any"));
-    });
-    assert!(many.is_err());
+    assert!(rules(&|b| (0..65).for_each(|_| _ = b.octets(92, b"deny in 1 from any to any"))).is_err());
 }
 
 proptest! {
@@ -521,15 +472,14 @@ fn no_address_prefix_or_pool_is_dropped_in_silence() {
 
 #[test]
 fn vendor_filter_and_policy_attributes_are_applied() {
-    let service = |write: &dyn Fn(&mut Builder)| accept(write);
     for (vendor, up, down) in [(4874, 10, 11), (4874, 106, 107), (9, 57, 58)] {
-        let service = service(&|b| _ = b.vendor(vendor, up, b"garden").vendor(vendor, down, b"garden"));
+        let service = accept(|b| _ = b.vendor(vendor, up, b"garden").vendor(vendor, down, b"garden"));
         assert_eq!(service.expect("accepted").grant.service.filters, ["garden"]);
-        let service = self::accept(|b| _ = b.vendor(vendor, up, b"in").vendor(vendor, down, b"out"));
+        let service = accept(|b| _ = b.vendor(vendor, up, b"in").vendor(vendor, down, b"out"));
         assert_eq!(service.expect("accepted").grant.service.filters, ["in", "out"]);
     }
     for (up, down) in [(37, 38), (55, 56)] {
-        let named = service(&|b| _ = b.vendor(9, up, b"fast").vendor(9, down, b"slow")).expect("accepted");
+        let named = accept(|b| _ = b.vendor(9, up, b"fast").vendor(9, down, b"slow")).expect("accepted");
         assert_eq!((named.grant.service.policy.as_str(), named.policy_down.as_str()), ("fast", "slow"));
     }
     for (pair, expected) in [
@@ -538,7 +488,7 @@ fn vendor_filter_and_policy_attributes_are_applied() {
         (b"lcp:interface-config=service-policy input fast", ("fast", "")),
         (b"lcp:interface-config#1=service-policy output fast", ("", "fast")),
     ] {
-        let named = service(&|b| _ = b.vendor(9, 1, pair)).expect("accepted");
+        let named = accept(|b| _ = b.vendor(9, 1, pair)).expect("accepted");
         assert_eq!((named.grant.service.policy.as_str(), named.policy_down.as_str()), expected);
     }
 }

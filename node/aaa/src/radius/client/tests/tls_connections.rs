@@ -20,8 +20,7 @@ fn tls(host: u8, priority: u32) -> EndpointSettings {
 #[test]
 fn unresponsive_tls_connection_is_reopened() {
     let mut bench = ClientFixture::new(vec![tls(1, 1)]);
-    bench.submit(login_request(1, "bob")).expect("taken");
-    let request = bench.sent().remove(0);
+    let request = bench.send_login(1, "bob");
     let redial = Output::Redial { endpoint: request.endpoint, socket: request.socket };
     let all = bench.run_for_seconds(7);
     assert!(all.contains(&redial), "{all:?}");
@@ -46,8 +45,7 @@ fn unresponsive_tls_connection_is_reopened() {
 #[test]
 fn broken_tls_connection_fails_over_immediately() {
     let mut bench = ClientFixture::new(vec![tls(1, 1), tls(2, 2)]);
-    bench.submit(login_request(1, "bob")).expect("taken");
-    let first = bench.sent().remove(0);
+    let first = bench.send_login(1, "bob");
     let all = bench.run_for_seconds(5);
     assert_eq!(sent(&all), [], "no retransmission on the same connection");
     bench.client.handle_disconnected(bench.now, first.endpoint, first.socket);
@@ -61,9 +59,7 @@ fn broken_tls_connection_fails_over_immediately() {
 #[test]
 fn refused_connection_is_retried_once_a_second() {
     let mut bench = ClientFixture::new(vec![tls(1, 1)]);
-    for token in 0..100 {
-        bench.submit(login_request(token, "bob")).expect("taken");
-    }
+    bench.submit_logins(0..100);
     let mut calls = 0;
     for _ in 0..500 {
         let packets = bench.sent();

@@ -4,6 +4,7 @@ use holdfast_lns::rows::quota::QuotaLimits;
 
 use super::*;
 use crate::coa::change::parse_coa;
+use crate::fixtures::encoded;
 
 const GIGAWORD: u64 = 1 << 32;
 const ZERO: &[u8] = &[0; 4];
@@ -65,9 +66,7 @@ fn the_quota_of_a_switched_session_applies_or_rejects() {
 #[test]
 fn coa_sets_a_quota() {
     let coa = |value| {
-        let mut builder = Builder::new(Code::COA_REQUEST, 1);
-        builder.vendor(14988, 17, value);
-        let bytes = builder.finish_request(b"s").expect("packet fits");
+        let bytes = encoded(Code::COA_REQUEST, |b| _ = b.vendor(14988, 17, value));
         let context = AttributeContext::default();
         let change = parse_coa(&Packet::parse(&bytes).expect("well-formed"), context).change;
         change.map(|change| change.quota).map_err(|nak| nak.cause)
