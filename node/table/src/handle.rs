@@ -14,7 +14,7 @@ use holdfast_lns::admission::sccrq_duplicates::PeerAddressAndTunnelId;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
 use holdfast_telemetry::metrics::{Counter, Metrics};
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
 use super::published::PublishedTableState;
@@ -145,7 +145,7 @@ impl TableHandle {
 
     /// Wakes the table thread.
     pub fn wake(&self) {
-        let was_set = std::mem::replace(&mut *self.signal.lock(), true);
+        let was_set = std::mem::replace(&mut *self.signal.is_set.lock(), true);
         if !was_set {
             self.signal.changed.notify_one();
         }
@@ -253,12 +253,6 @@ struct WakeSignal {
     changed: Condvar,
 }
 
-impl WakeSignal {
-    fn lock(&self) -> MutexGuard<'_, bool> {
-        self.is_set.lock()
-    }
-}
-
 /// Sends a message unless the queue already has `most`. A bounded channel would allocate all of its slots at
 /// the start.
 fn try_send_bounded<T>(queue: &Sender<T>, most: usize, message: T) -> bool {
@@ -278,7 +272,7 @@ pub struct TableReceiver {
 impl TableReceiver {
     /// Sleeps until [`TableHandle::wake`] or the timeout. The caller must read the queues afterwards.
     pub(crate) fn wait(&self, timeout: Duration) {
-        let mut is_set = self.signal.lock();
+        let mut is_set = self.signal.is_set.lock();
         self.signal.changed.wait_while_for(&mut is_set, |is_set| !*is_set, timeout);
         *is_set = false;
     }
@@ -381,11 +375,11 @@ mod tests {
     fn queued_proposal_wakes_no_thread_and_stays_ahead_of_a_query() {
         let (table, end) = channel(NodeId::new(1), Arc::default());
         table.queue_proposal(ProposalReplyTarget::Nobody, Command::default());
-        assert!(!*end.signal.lock());
+        assert!(!*end.signal.is_set.lock());
         table.query(|_| ());
-        assert!(*end.signal.lock());
+        assert!(*end.signal.is_set.lock());
         end.wait(Duration::MAX);
-        assert!(!*end.signal.lock());
+        assert!(!*end.signal.is_set.lock());
         assert_matches!(end.poll_request(), Some(TableRequest::Propose(..)));
     }
 }

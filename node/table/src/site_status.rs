@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use holdfast_cluster::records::Reason;
 use holdfast_protocol::SessionIds;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// The status of one site-to-site tunnel.
 #[derive(Clone, Debug, Default)]
@@ -40,16 +40,12 @@ pub struct LastDisconnect {
 pub struct SiteStatuses(Mutex<BTreeMap<String, SiteStatus>>);
 
 impl SiteStatuses {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, SiteStatus>> {
-        self.0.lock()
-    }
-
     pub fn get(&self, site: &str) -> SiteStatus {
-        self.lock().get(site).cloned().unwrap_or_default()
+        self.0.lock().get(site).cloned().unwrap_or_default()
     }
 
     pub(super) fn put(&self, site: &str, session: SessionIds) {
-        let mut lines = self.lock();
+        let mut lines = self.0.lock();
         let line = lines.entry(site.to_owned()).or_default();
         line.session = Some(session);
         line.sessions.insert(session);
@@ -57,7 +53,7 @@ impl SiteStatuses {
 
     /// Records the end of a session or, with `None`, of a tunnel that never had a session.
     pub(super) fn end(&self, site: &str, session: Option<SessionIds>, end: LastDisconnect) {
-        let mut lines = self.lock();
+        let mut lines = self.0.lock();
         let line = lines.entry(site.to_owned()).or_default();
         line.last_end = Some(end);
         line.retain(|ids| Some(ids) != session);
@@ -65,12 +61,12 @@ impl SiteStatuses {
 
     /// Removes the sessions that no longer exist after a snapshot has replaced the table.
     pub(super) fn retain(&self, exists: impl Fn(SessionIds) -> bool) {
-        self.lock().values_mut().for_each(|line| line.retain(&exists));
+        self.0.lock().values_mut().for_each(|line| line.retain(&exists));
     }
 
     /// Returns the sessions of all sites whose name matches a predicate.
     pub fn sessions(&self, matches: impl Fn(&str) -> bool) -> impl Iterator<Item = SessionIds> {
-        let lines = self.lock();
+        let lines = self.0.lock();
         let matching = lines.iter().filter(|(site, _)| matches(site));
         let sessions: Vec<_> = matching.flat_map(|(_, line)| &line.sessions).copied().collect();
         sessions.into_iter()
@@ -78,7 +74,7 @@ impl SiteStatuses {
 
     /// Removes the sites that are no longer configured and have no session.
     pub fn forget(&self, is_known: impl Fn(&str) -> bool) {
-        self.lock().retain(|site, line| line.session.is_some() || is_known(site));
+        self.0.lock().retain(|site, line| line.session.is_some() || is_known(site));
     }
 }
 

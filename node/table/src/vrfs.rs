@@ -13,7 +13,7 @@ use holdfast_dataplane::TableUpdate;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_io::Dataplane;
 use holdfast_io::vrf::HostVrfs;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use forwarding::{Observations, VrfForwarding};
 
@@ -36,14 +36,14 @@ struct State {
 impl VrfMonitor {
     /// Must be called before logins use `config`, so that none gets the interface of an earlier VRF with the same ID.
     pub fn configure(&self, config: Arc<Config>, dataplane: &Dataplane) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.config = Some(config);
         state.publish(dataplane);
     }
 
     /// Describes the configured VRFs, and any other in which the cluster has sessions.
     pub fn status(&self, mut in_use: BTreeMap<(VrfId, String), u64>) -> Vec<VrfStatus> {
-        let state = self.lock();
+        let state = self.state.lock();
         let configured = state.sent.iter().filter(|(_, vrf)| vrf.is_configured);
         let mut all = Vec::from_iter(configured.map(|(id, vrf)| VrfStatus {
             name: vrf.name.clone(),
@@ -65,15 +65,11 @@ impl VrfMonitor {
     }
 
     pub(crate) fn observe(&self, seen: Observations, dataplane: &Dataplane) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.seen != seen {
             state.seen = seen;
             state.publish(dataplane);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

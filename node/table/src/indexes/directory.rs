@@ -363,13 +363,9 @@ impl TunnelSessionIndex {
     /// The tunnels that use IPsec in this mode, unless they are closed.
     pub fn ipsec_tunnels(&self, mode: Mode) -> Vec<(TunnelId, TunnelIndexEntry)> {
         let [first, last] = [1, u16::MAX].map(|id| (mode, TunnelId::new(id).expect("not zero")));
-        let ids: Vec<_> = self.lock_ipsec().range(first..=last).map(|(_, id)| *id).collect();
+        let ids: Vec<_> = self.ipsec.lock().range(first..=last).map(|(_, id)| *id).collect();
         let tunnels = ids.into_iter().filter_map(|id| Some((id, self.tunnel(id)?)));
         tunnels.filter(|(_, facts)| facts.state != TunnelState::Closed).collect()
-    }
-
-    fn lock_ipsec(&self) -> MutexGuard<'_, BTreeSet<(Mode, TunnelId)>> {
-        self.ipsec.lock()
     }
 
     /// The sessions of sites that are no longer configured.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use holdfast_cluster::Undecodable;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::RwLock;
 
 /// Identifies the row of a session, or that of the tunnel itself.
 pub(crate) type RowId = (TunnelId, Option<SessionId>);
@@ -29,17 +29,17 @@ impl UndecodableRows {
 
     /// Whether this node serves a session.
     pub fn serves(&self, ids: SessionIds) -> bool {
-        self.read().is_empty() || self.of_session(ids).is_none()
+        self.0.read().is_empty() || self.of_session(ids).is_none()
     }
 
     /// The number of tunnel and session rows that prevent service.
     pub fn unserved(&self) -> usize {
-        self.read().len()
+        self.0.read().len()
     }
 
     /// Records why a row cannot be decoded, or with `None` that it can. Returns whether that is a change.
     pub(crate) fn set(&self, row: RowId, what: Option<Undecodable>) -> bool {
-        if self.read().get(&row) == what.as_ref() {
+        if self.0.read().get(&row) == what.as_ref() {
             return false;
         }
         let mut rows = self.0.write();
@@ -52,14 +52,10 @@ impl UndecodableRows {
 
     /// All rows in the index.
     pub(crate) fn rows(&self) -> Vec<RowId> {
-        self.read().keys().copied().collect()
+        self.0.read().keys().copied().collect()
     }
 
     fn blocking_error(&self, row: RowId) -> Option<Undecodable> {
-        self.read().get(&row).copied()
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, BTreeMap<RowId, Undecodable>> {
-        self.0.read()
+        self.0.read().get(&row).copied()
     }
 }

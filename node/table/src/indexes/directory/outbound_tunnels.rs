@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::TunnelId;
-use parking_lot::MutexGuard;
 
 use super::{TunnelIndexEntry, TunnelSessionIndex};
 
@@ -21,7 +20,7 @@ impl TunnelSessionIndex {
         is_ours: impl Fn(TunnelId) -> bool,
         most: usize,
     ) -> Option<TunnelId> {
-        let known = self.lock_outbound();
+        let known = self.outbound.lock();
         let tunnels = known.get(&(name.into(), endpoint))?;
         let mut free = tunnels.iter().filter(|(tunnel, calls)| **calls < most && is_ours(**tunnel));
         free.next().map(|(tunnel, _)| *tunnel)
@@ -30,7 +29,7 @@ impl TunnelSessionIndex {
     /// Returns the half-open and established outbound tunnels of a `[[forward]]` or `[[site]]`, with their
     /// endpoints.
     pub fn dialled_for(&self, name: &str) -> Vec<(TunnelId, SocketAddr)> {
-        let known = self.lock_outbound();
+        let known = self.outbound.lock();
         let first = (Arc::from(name), SocketAddr::from(([0, 0, 0, 0], 0)));
         let of_name = known.range(first..).take_while(|((known, _), _)| **known == *name);
         let tunnels = of_name.flat_map(|((_, endpoint), tunnels)| tunnels.keys().map(|id| (*id, *endpoint)));
@@ -39,7 +38,7 @@ impl TunnelSessionIndex {
 
     /// The tunnel that we are opening to this address, with our tie breaker.
     pub fn being_opened(&self, to: IpAddr) -> Option<(TunnelId, u64)> {
-        let known = self.lock_outbound();
+        let known = self.outbound.lock();
         let matching = known.iter().filter(|((_, endpoint), _)| endpoint.ip() == to);
         let mut tunnels = matching.flat_map(|(_, tunnels)| tunnels.keys());
         tunnels.find_map(|tunnel| {
@@ -49,13 +48,9 @@ impl TunnelSessionIndex {
         })
     }
 
-    fn lock_outbound(&self) -> MutexGuard<'_, OutboundTunnels> {
-        self.outbound.lock()
-    }
-
     pub(super) fn update_outbound_tunnel(&self, tunnel: TunnelId, facts: &TunnelIndexEntry, is_up: bool) {
         let key = (facts.profile.clone(), facts.dialled_address());
-        let mut known = self.lock_outbound();
+        let mut known = self.outbound.lock();
         if is_up {
             known.entry(key).or_default().entry(tunnel).or_default();
         } else if let Some(tunnels) = known.get_mut(&key) {
@@ -69,7 +64,7 @@ impl TunnelSessionIndex {
     /// Increments or decrements the call count of an outbound tunnel.
     pub(super) fn update_outbound_call_count(&self, tunnel: TunnelId, more: bool) {
         let Some(facts) = self.tunnel(tunnel) else { return };
-        let mut known = self.lock_outbound();
+        let mut known = self.outbound.lock();
         let tunnels = known.get_mut(&(facts.profile.clone(), facts.dialled_address()));
         if let Some(calls) = tunnels.and_then(|tunnels| tunnels.get_mut(&tunnel)) {
             *calls = if more { *calls + 1 } else { calls.saturating_sub(1) };

@@ -134,7 +134,7 @@ impl TunnelSessionIndex {
             facts.shared.set_awaits_answer(facts.state == TunnelState::HalfOpen);
         }
         if let Some(mode) = facts.ipsec {
-            self.lock_ipsec().insert((mode, tunnel));
+            self.ipsec.lock().insert((mode, tunnel));
         }
         self.tunnels.insert(tunnel, facts);
         self.update_peer_key(key, tunnel, row);
@@ -188,7 +188,7 @@ impl TunnelSessionIndex {
             }
             self.release_peer_key(&(facts.peer, facts.peer_tunnel), tunnel);
             if let Some(mode) = facts.ipsec {
-                self.lock_ipsec().remove(&(mode, tunnel));
+                self.ipsec.lock().remove(&(mode, tunnel));
             }
             if facts.state != TunnelState::Closed {
                 self.release_shard_slot(tunnel);
