@@ -14,4 +14,4 @@ mod tunnel_snapshot;
 
 pub use commands::{AccessRequestResult, OutboundCallResult, SessionCommand, TunnelCommand};
 pub use shard::{ShardInput, ShardSender};
-pub use tunnel_snapshot::{TunnelSnapshot, session_row};
+pub use tunnel_snapshot::TunnelSnapshot;

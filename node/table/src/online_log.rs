@@ -10,12 +10,9 @@ const LOG_TARGET: &str = "holdfast::table::online";
 
 /// Logs that a subscriber is online. The IDs are plain fields, because a span would cost as much as the log
 /// line itself.
-pub fn log_online(tunnel: TunnelId, lac: &[u8], row: &SessionRow) {
-    log_online_as(tunnel, lac, row, None);
-}
-
-/// Like [`log_online`], with the kind of an unverified session.
-pub fn log_online_as(tunnel: TunnelId, lac: &[u8], row: &SessionRow, unverified: Option<&str>) {
+///
+/// `unverified` is the kind of an unverified session.
+pub fn log_online(tunnel: TunnelId, lac: &[u8], row: &SessionRow, unverified: Option<&str>) {
     let Some(ppp) = &row.ppp else { return };
     let shown = |net: Option<Ipv6Net>| net.map_or_else(String::new, |net| net.to_string());
     let address = row.grant.ipv4_address().map_or_else(String::new, |address| address.to_string());

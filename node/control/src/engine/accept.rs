@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Generation;
 use holdfast_cluster::commands::CreateTunnel;
-use holdfast_cluster::records::TunnelState;
+use holdfast_cluster::records::{TunnelRow, TunnelState};
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_io::InboundMessage;
@@ -203,18 +203,9 @@ fn on_candidate(
             }
             let claim = ExistingPeerTunnel::claimed(local, candidate.hash, row.created_ms);
             let claimed = shared.directory.claim(key, claim);
-            if claimed {
-                let epoch = shared.table.published().own_epoch(local.group());
-                let proposed = epoch.is_some_and(|epoch| {
-                    let generation = Generation::first_of(epoch).get();
-                    let create = CreateTunnel { generation, row: Some(row) };
-                    let reply = ProposalReplyTarget::Birth { tunnel: local, key: Some(key) };
-                    shared.table.propose(reply, create)
-                });
-                if !proposed {
-                    shared.directory.claim_judged(&key, local, false);
-                    admission(shared).half_open_ended(from.ip());
-                }
+            if claimed && !propose_tunnel(shared, local, row, Some(key)) {
+                shared.directory.claim_judged(&key, local, false);
+                admission(shared).half_open_ended(from.ip());
             }
             claimed
         }
@@ -223,6 +214,18 @@ fn on_candidate(
             false
         }
     }
+}
+
+/// Proposes a new tunnel's row. Returns `false` if this node has lost the group, or the table takes no request.
+pub(super) fn propose_tunnel(
+    shared: &ControlPlaneState,
+    tunnel: TunnelId,
+    row: TunnelRow,
+    key: Option<PeerAddressAndTunnelId>,
+) -> bool {
+    let Some(epoch) = shared.table.published().own_epoch(tunnel.group()) else { return false };
+    let create = CreateTunnel { generation: Generation::first_of(epoch).get(), row: Some(row) };
+    shared.table.propose(ProposalReplyTarget::Birth { tunnel, key }, create)
 }
 
 /// Counts a copy of this tunnel's SCCRQ, and returns whether it can be a duplicate. Otherwise the LAC has restarted.

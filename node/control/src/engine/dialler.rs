@@ -5,9 +5,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use holdfast_cluster::Generation;
-use holdfast_cluster::commands::CreateTunnel;
-use holdfast_cluster::records::{Reason, TunnelRow, TunnelState, Why};
+use holdfast_cluster::records::{Reason, TunnelState, Why};
 use holdfast_config::Config;
 use holdfast_lns::dialling::lns_health_and_hold_down::{
     EndpointHealth, TunnelCredentials, TunnelDestination,
@@ -21,7 +19,6 @@ use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::stop_result;
 use holdfast_protocol::v3::Transport;
 use holdfast_protocol::{CloseReason, NOT_IN_TIME, Settings, TunnelId};
-use holdfast_table::ProposalReplyTarget;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
@@ -138,21 +135,14 @@ fn open(
     let mut row = first_row(now, settings, local, &target.name, ends, offer);
     row.dialled_endpoint = target.endpoint.to_string();
     store_mode(&mut row, mode);
-    create(shared, local, row);
+    accept::propose_tunnel(shared, local, row, None);
 }
 
 /// Creates the tunnel that holds a static pseudowire.
 pub(super) fn open_static(shard: &ShardContext, name: &str, ends: (Option<SocketAddr>, SocketAddr)) {
     let mut reservation = shard.shared.directory.place();
     if let Some(local) = accept::draw_tunnel_id(shard, &mut reservation, None) {
-        create(&shard.shared, local, static_tunnel(shard.now(), local, name, ends));
-    }
-}
-
-fn create(shared: &ControlPlaneState, tunnel: TunnelId, row: TunnelRow) {
-    if let Some(epoch) = shared.table.published().own_epoch(tunnel.group()) {
-        let create = CreateTunnel { generation: Generation::first_of(epoch).get(), row: Some(row) };
-        shared.table.propose(ProposalReplyTarget::Birth { tunnel, key: None }, create);
+        accept::propose_tunnel(&shard.shared, local, static_tunnel(shard.now(), local, name, ends), None);
     }
 }
 

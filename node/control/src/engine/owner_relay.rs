@@ -149,8 +149,7 @@ pub(crate) fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: 
 /// because each hop leads to a later epoch.
 pub(crate) fn hold_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: InboundMessage) {
     let epoch = shard.shared.table.published().epoch(tunnel.group()).next();
-    let relayed = false;
-    hold(shard, tunnel, epoch, HeldPacket { packet, relayed });
+    hold(shard, tunnel, epoch, HeldPacket { packet, relayed: false });
 }
 
 /// Releases the packets that waited for a group's new owner. Returns them in order if this node is the owner, and

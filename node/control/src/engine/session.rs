@@ -196,7 +196,7 @@ pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId, session: SessionId) {
     shard.starts.borrow_mut().finish((tunnel, session));
     shard.accepted_logins.borrow_mut().forget((tunnel, session));
     shard.emit(Output::StopSession((tunnel, session)));
-    authorization::release(&shard.shared, tunnel, session);
+    authorization::release(&shard.shared, (tunnel, session));
 }
 
 /// Sends a frame to a subscriber. In a cluster, only an owner that has a lease may send.
@@ -436,12 +436,7 @@ impl SessionEngine {
             SessionKind::Terminated | SessionKind::Switched(_) | SessionKind::Ethernet => {
                 let tunnel = self.shard.shared.directory.tunnel(self.tunnel);
                 let lac = tunnel.as_ref().map_or(&[][..], |tunnel| &tunnel.host_name);
-                online_log::log_online_as(
-                    self.tunnel,
-                    lac,
-                    core.row(),
-                    self.unverified().map(|it| it.kind()),
-                );
+                online_log::log_online(self.tunnel, lac, core.row(), self.unverified().map(|it| it.kind()));
             }
         }
     }

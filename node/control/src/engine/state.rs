@@ -34,6 +34,7 @@ use holdfast_lns::ipv6::dhcp6::Duid;
 use holdfast_members::ClusterView;
 use holdfast_members::pending_handovers::GroupHandovers;
 use holdfast_members::traffic::CounterStore;
+use holdfast_members::traffic::TrafficTotals;
 use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_table::TableHandle;
@@ -210,6 +211,14 @@ impl ControlPlaneState {
     /// [`ClusterView::traffic_reported_until`]. It must be read before the counters.
     pub fn traffic_reported_until(&self) -> Duration {
         self.cluster.as_ref().map_or(Duration::MAX, |cluster| cluster.traffic_reported_until())
+    }
+
+    /// The traffic that the other nodes have reported for this session.
+    pub(super) fn traffic_elsewhere(&self, row: &SessionRow) -> TrafficTotals {
+        self.cluster
+            .as_ref()
+            .map(|cluster| cluster.traffic_elsewhere(&row.acct_session_id))
+            .unwrap_or_default()
     }
 
     /// Builds the state at process start, from the `table` loaded from disk. For `carries`, see

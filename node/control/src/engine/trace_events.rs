@@ -122,11 +122,9 @@ pub fn trace_packet(shared: &ControlPlaneState, copy: &CapturedPacket) {
 /// Reports how many data packets the trace has missed.
 pub fn report_missed_packets(shared: &ControlPlaneState, packets: u64) {
     let line = TraceEvent {
-        at_us: shared.clock.unix().as_micros() as u64,
-        node: shared.config.load().node.id.get(),
         who: "-".to_owned(),
         text: format!("{packets} packets not shown: they arrived faster than the trace can record them"),
-        ..TraceEvent::default()
+        ..stamped(shared)
     };
     shared.table.published().tracer.tell_of_packets(&line);
 }
@@ -204,15 +202,13 @@ pub(crate) fn trace_initial_message(
         ..TraceSubject::default()
     };
     let line = TraceEvent {
-        at_us: shared.clock.unix().as_micros() as u64,
-        node: shared.config.load().node.id.get(),
         who: subject.name(),
         came: inbound,
         text,
         datagram: call.datagram,
         lac: lac.to_string(),
         local: local.to_string(),
-        ..TraceEvent::default()
+        ..stamped(shared)
     };
     tracer.tell(&subject, &line);
 }
@@ -221,13 +217,11 @@ fn of_tunnel(shared: &ControlPlaneState, tunnel: TunnelId, subject: &TraceSubjec
     let facts = shared.directory.tunnel(tunnel);
     let local = facts.as_ref().and_then(|facts| facts.local);
     TraceEvent {
-        at_us: shared.clock.unix().as_micros() as u64,
-        node: shared.config.load().node.id.get(),
         tunnel: tunnel.get().into(),
         who: subject.name(),
         lac: facts.map_or_else(String::new, |facts| facts.peer.to_string()),
         local: local.map_or_else(String::new, |local| local.to_string()),
-        ..TraceEvent::default()
+        ..stamped(shared)
     }
 }
 
@@ -254,4 +248,10 @@ fn subject(shared: &ControlPlaneState, tunnel: TunnelId) -> TraceSubject {
         lac_address: facts.map(|facts| facts.peer.ip()),
         ..TraceSubject::default()
     }
+}
+
+/// An empty event of this node at the current time.
+fn stamped(shared: &ControlPlaneState) -> TraceEvent {
+    let at_us = shared.clock.unix().as_micros() as u64;
+    TraceEvent { at_us, node: shared.config.load().node.id.get(), ..TraceEvent::default() }
 }

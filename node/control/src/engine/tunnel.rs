@@ -33,7 +33,7 @@ use holdfast_protocol::message::Cdn;
 use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_table::ProposalReplyTarget;
 use holdfast_table::messages::{
-    OutboundCallResult, SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot, session_row,
+    OutboundCallResult, SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot,
 };
 use holdfast_telemetry::metrics::{Counter, Limit};
 
@@ -464,11 +464,7 @@ impl TunnelEngine {
     }
 
     fn clear_replaced(&mut self, session: SessionId) {
-        let end = SessionEndCause {
-            terminate_cause: terminate_cause::ADMIN_RESET,
-            reason: reason::of(Why::Replaced, ""),
-        };
-        self.clear(session, "replaced by a newer session of the user", end);
+        self.reset(session, "replaced by a newer session of the user", reason::of(Why::Replaced, ""));
     }
 
     /// Clears the call to the next LNS for a switched session that has ended.
@@ -493,12 +489,10 @@ impl TunnelEngine {
         if self.core.as_deref().is_some_and(|core| has_pending_change(core, session)) {
             return;
         }
-        let shared = self.shard.shared.clone();
-        let tunnel = self.id;
-        let node = shared.clone();
-        shared.table.query(move |table| {
-            let row = session_row(table, tunnel, session);
-            node.shard_of(tunnel).send(ShardInput::SessionBirth { tunnel, session, row });
+        let (shared, tunnel) = (self.shard.shared.clone(), self.id);
+        self.shard.shared.table.query(move |table| {
+            let row = table.session(tunnel, session).cloned();
+            shared.shard_of(tunnel).send(ShardInput::SessionBirth { tunnel, session, row });
         });
     }
 
@@ -506,6 +500,11 @@ impl TunnelEngine {
         let result = ResultCode::with_error(call_result::ADMINISTRATIVE, error_code::NONE, text);
         lcp_terminate::send_terminate_request(&self.shard, (self.id, session));
         self.run(|core, now| core.disconnect(now, session, Cdn::new(result), end));
+    }
+
+    /// Clears a call with the Acct-Terminate-Cause Admin-Reset.
+    fn reset(&mut self, session: SessionId, text: &'static str, reason: Reason) {
+        self.clear(session, text, SessionEndCause { terminate_cause: terminate_cause::ADMIN_RESET, reason });
     }
 
     /// Sends a Terminate-Request to each subscriber, and then a StopCCN. Repeated calls in the meantime are
@@ -573,11 +572,7 @@ impl TunnelEngine {
             }
             TunnelCommand::ClearUndecodable(session, why) => {
                 let text = "cannot decode the session's stored state";
-                let end = SessionEndCause {
-                    terminate_cause: terminate_cause::ADMIN_RESET,
-                    reason: reason::of(why, text),
-                };
-                self.clear(session, text, end);
+                self.reset(session, text, reason::of(why, text));
             }
             TunnelCommand::ClearRefused(session, user) => {
                 let text = "no address available";
@@ -608,18 +603,10 @@ impl TunnelEngine {
                 self.run(|core, now| core.reserve_circuit_numbers(now, session, from))
             }
             TunnelCommand::ClearCircuit(session, why, detail) => {
-                let end = SessionEndCause {
-                    terminate_cause: terminate_cause::ADMIN_RESET,
-                    reason: reason::of(why, detail),
-                };
-                self.clear(session, "the pseudowire was reset", end);
+                self.reset(session, "the pseudowire was reset", reason::of(why, detail))
             }
             TunnelCommand::ClearSite(session) => {
-                let end = SessionEndCause {
-                    terminate_cause: terminate_cause::ADMIN_RESET,
-                    reason: reason::of(Why::SiteSpare, ""),
-                };
-                self.clear(session, "the call is no longer needed", end);
+                self.reset(session, "the call is no longer needed", reason::of(Why::SiteSpare, ""))
             }
             TunnelCommand::Cross(sccrq) => self.run(|core, now| core.cross(now, &sccrq)),
             // Ignore a failed send: the operator may have stopped waiting.

@@ -38,8 +38,3 @@ impl TunnelSnapshot {
         })
     }
 }
-
-/// The row from which a single session is restored.
-pub fn session_row(table: &Table, tunnel: TunnelId, session: SessionId) -> Option<Arc<SessionRow>> {
-    table.session(tunnel, session).cloned()
-}

@@ -189,7 +189,7 @@ fn on_reply(
         }
         LoginDecision::UnknownName(unknown, why) => {
             ignored_attribute_log::count_unknown_name(shared, &unknown.0);
-            Err(LoginDenial::new("Service not available", Why::Misconfigured, why))
+            Err(LoginDenial::new(authorization::NO_SERVICE, Why::Misconfigured, why))
         }
     })
 }
@@ -208,7 +208,7 @@ pub(super) fn lac_profile<'a>(
     match tunnel {
         Some(tunnel) if tunnel.lacks_profile(config) => {
             let detail = format!("the tunnel's [[lac]] \"{}\" has been removed", tunnel.admitted_by);
-            Err(LoginDenial::new("Service not available", Why::Misconfigured, detail))
+            Err(LoginDenial::new(authorization::NO_SERVICE, Why::Misconfigured, detail))
         }
         tunnel => Ok(tunnel.map_or("", |tunnel| tunnel.profile_in(config))),
     }

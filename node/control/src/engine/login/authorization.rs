@@ -88,7 +88,8 @@ pub(crate) fn grant(
         return Err(LoginDenial::new(NO_ADDRESS, why, &last.detail));
     }
     if let Some(displaced) = assigned.displaced.filter(|displaced| displaced.is_pending) {
-        end_pending(shared, displaced.session);
+        // That login is still negotiating at this node, and this one has taken over its reservation.
+        shared.command_session(displaced.session, SessionCommand::Close(Why::Replaced));
     }
     shared.metrics.count(if granted.grant.unverified.is_some() {
         Counter::UnverifiedLogins
@@ -126,11 +127,6 @@ fn no_address(shared: &ControlPlaneState, error: &AllocationError) -> LoginDenia
     };
     shared.metrics.count(counter);
     LoginDenial::new(NO_ADDRESS, why, error.to_string())
-}
-
-/// Ends a login at this node that is still negotiating, since a newer one has taken over its reservation.
-fn end_pending(shared: &ControlPlaneState, (tunnel, session): SessionIds) {
-    shared.command_session((tunnel, session), SessionCommand::Close(Why::Replaced));
 }
 
 /// Applies the configuration to the profile, and returns the subscriber's VRF.

@@ -10,7 +10,7 @@ use holdfast_lns::rows::grant_row;
 use holdfast_lns::rows::ipv6::{PrefixKind, SessionPrefixes, addresses};
 use holdfast_lns::session::AuthorizedLogin;
 use holdfast_lns::subscriber_profile::{PrefixAssignment, SubscriberProfile};
-use holdfast_protocol::{SessionId, TunnelId};
+use holdfast_protocol::TunnelId;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::{names, throttled};
 use ipnet::Ipv6Net;
@@ -137,24 +137,6 @@ pub(crate) fn reused_prefixes(shared: &ControlPlaneState, login: &AuthorizedLogi
         Some(ReusedPrefix { network: grant_row::prefix(prefix.into()), from: names::bytes(from) })
     };
     login.claimed_prefixes().filter_map(from).collect()
-}
-
-/// Records that the table has rejected the prefixes reserved for this session. The next attempt gets different ones.
-pub(crate) fn refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
-    let vrf = shared.directory.vrfs().granted((tunnel, session));
-    let now = shared.now().monotonic;
-    let index = shared.table.published().applied();
-    let mut all = shared.subscribers.lock_prefixes();
-    let prefixes = all.of(vrf);
-    prefixes.refused(now, index, (tunnel, session));
-}
-
-/// Frees the prefixes that were reserved but never confirmed, when the session's actor stops.
-pub(crate) fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
-    let vrf = shared.directory.vrfs().granted((tunnel, session));
-    let mut all = shared.subscribers.lock_prefixes();
-    let prefixes = all.of(vrf);
-    prefixes.abandon((tunnel, session));
 }
 
 /// Maps a session's IPv6 counter to the node's counter.

@@ -32,9 +32,8 @@ impl OtherLines {
 fn packets(shared: &ControlPlaneState, (tunnel, session): SessionIds) -> Option<u64> {
     let line = shared.directory.session(tunnel, session)?;
     let here = line.shared.totals();
-    let elsewhere =
-        shared.cluster.as_ref().map(|cluster| cluster.traffic_elsewhere(&line.row.acct_session_id));
-    Some(here.received_packets + here.sent_packets + elsewhere.map_or(0, |it| it.rx_packets + it.tx_packets))
+    let elsewhere = shared.traffic_elsewhere(&line.row);
+    Some(here.received_packets + here.sent_packets + elsewhere.rx_packets + elsewhere.tx_packets)
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ impl SessionEngine {
         // Without a row, the call is being cleared.
         let Some(row) = refused.row else { return };
         if matches!(refused.refusal, Refusal::Address { .. }) {
-            authorization::address_refused(&self.shard.shared, self.tunnel, self.id);
+            authorization::address_refused(&self.shard.shared, self.ids());
         }
         self.refusals += u32::from(!row.is_open());
         self.restarting = true;
@@ -71,7 +71,7 @@ impl SessionEngine {
         self.login = None;
         if row.ppp.is_none() && self.shard.shared.directory.unverified().contains(self.ids()) {
             // The call logs in again through no fault of the CPE.
-            authorization::release(&self.shard.shared, self.tunnel, self.id);
+            authorization::release(&self.shard.shared, self.ids());
         }
         self.shard.accepted_logins.borrow_mut().follow(self.ids(), &row);
         if self.refusals >= REFUSALS_MAX {

@@ -215,14 +215,13 @@ impl SessionEngine {
             );
             return self.clear_switched(&denial.reason, &subscriber.user);
         }
-        let is_loop = shared.directory.passes().is_loop(row);
-        let blocker = is_loop.then_some("switching loop: the same call has come back from another LNS twice");
         if crate::engine::login::mppe::of_lac(&shared, self.tunnel) == holdfast_ppp::mppe::Mode::Required {
             let detail = holdfast_lns::rows::mppe::REJECT_SWITCHED;
             return self.clear_switched(&reason::of(Why::Misconfigured, detail), &subscriber.user);
         }
-        if let Some(blocker) = blocker {
-            return self.clear_switched(&reason::of(Why::OnwardSilent, blocker), &subscriber.user);
+        if shared.directory.passes().is_loop(row) {
+            let detail = "switching loop: the same call has come back from another LNS twice";
+            return self.clear_switched(&reason::of(Why::OnwardSilent, detail), &subscriber.user);
         }
         // Start the attempt number from the replicated clock, so that it keeps rising after a failover.
         // That clock may not have ticked since the former owner's attempt.
@@ -333,9 +332,7 @@ impl SessionEngine {
             return SwitchedTraffic::default();
         };
         let here = facts.shared.totals();
-        let members = shared.cluster.as_ref();
-        let remote = members.map(|members| members.traffic_elsewhere(&facts.row.acct_session_id));
-        let remote = remote.unwrap_or_default();
+        let remote = shared.traffic_elsewhere(&facts.row);
         SwitchedTraffic {
             frames: here.received_packets + here.sent_packets + remote.rx_packets + remote.tx_packets,
             bytes: here.received_octets + here.sent_octets + remote.rx_octets + remote.tx_octets,
@@ -400,7 +397,12 @@ impl SessionEngine {
             now,
         );
         let lac = self.shard.shared.directory.tunnel(self.tunnel);
-        online_log::log_online(self.tunnel, lac.as_ref().map_or(&[][..], |lac| &lac.host_name), &passed.row);
+        online_log::log_online(
+            self.tunnel,
+            lac.as_ref().map_or(&[][..], |lac| &lac.host_name),
+            &passed.row,
+            None,
+        );
         self.put_row();
         self.update_switched_timeouts();
     }

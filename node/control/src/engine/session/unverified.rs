@@ -170,7 +170,7 @@ impl SessionEngine {
             return Err(denial);
         };
         // An earlier login of this call may have reserved its user's address without coming online.
-        authorization::release(shared, self.tunnel, self.id);
+        authorization::release(shared, self.ids());
         if let Err(limit) = shared.directory.unverified().reserve(self.ids(), &mark, &config) {
             shared.metrics.hit(limit);
             return Err(without_session(denial, format!("[login] {} is reached", limit.name()).as_bytes()));
@@ -179,7 +179,7 @@ impl SessionEngine {
         match grant {
             // Each open call of a line raises the line's burst of logins.
             Ok(_) => self.call = None,
-            Err(_) => authorization::release(shared, self.tunnel, self.id),
+            Err(_) => authorization::release(shared, self.ids()),
         }
         grant.map_err(|failure| without_session(denial, &failure.reason.detail))
     }

@@ -49,9 +49,6 @@ impl TunnelEngine {
 
 fn data_of(shared: &ControlPlaneState, (tunnel, session): SessionIds) -> SessionData {
     let Some(facts) = shared.directory.session(tunnel, session) else { return SessionData::default() };
-    let remote = shared.cluster.as_ref().map(|cluster| cluster.traffic_elsewhere(&facts.row.acct_session_id));
-    SessionData {
-        received_at: facts.shared.last_received(),
-        packets_elsewhere: remote.unwrap_or_default().rx_packets,
-    }
+    let remote = shared.traffic_elsewhere(&facts.row);
+    SessionData { received_at: facts.shared.last_received(), packets_elsewhere: remote.rx_packets }
 }

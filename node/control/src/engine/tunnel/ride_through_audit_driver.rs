@@ -120,10 +120,10 @@ fn activity(shared: &ControlPlaneState, (tunnel, session): SessionIds) -> Option
         .session(tunnel, session)
         .filter(|facts| facts.is_served && gets_echoes(&facts.row))?;
     let reported_until = shared.traffic_reported_until();
-    let remote = shared.cluster.as_ref().map(|cluster| cluster.traffic_elsewhere(&facts.row.acct_session_id));
+    let remote = shared.traffic_elsewhere(&facts.row);
     Some(SubscriberActivity {
         heard_at: facts.shared.last_received(),
-        packets_elsewhere: remote.unwrap_or_default().rx_packets,
+        packets_elsewhere: remote.rx_packets,
         reported_until,
         is_switched: SessionKind::of(&facts.row).next_lns().is_some(),
     })

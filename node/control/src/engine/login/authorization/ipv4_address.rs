@@ -10,7 +10,7 @@ use holdfast_lns::hold_down_transfer::ReusedPrefix;
 use holdfast_lns::session::AuthorizedLogin;
 use holdfast_lns::subscriber_profile::AddressAssignment;
 use holdfast_planted_bugs::{Bug, is_planted};
-use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
+use holdfast_protocol::{Group, SessionIds};
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 
@@ -97,30 +97,31 @@ pub(super) fn reused_networks(shared: &ControlPlaneState, login: &AuthorizedLogi
     login.address.and_then(from).into_iter().chain(ipv6_prefixes::reused_prefixes(shared, login)).collect()
 }
 
-/// Records that the table has rejected the address reserved for this session. The next attempt gets a different one.
-pub(crate) fn address_refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
-    let vrf = shared.directory.vrfs().granted((tunnel, session));
+/// Records that the table has rejected the address and prefixes reserved for this session. The next attempt gets
+/// different ones.
+pub(crate) fn address_refused(shared: &ControlPlaneState, ids: SessionIds) {
+    let vrf = shared.directory.vrfs().granted(ids);
     shared.metrics.count(Counter::AddressRefused);
-    ipv6_prefixes::refused(shared, tunnel, session);
     let now = shared.now().monotonic;
     let index = shared.table.published().applied();
-    if let Some(address) = shared.directory.unreserve((tunnel, session)) {
+    shared.subscribers.lock_prefixes().of(vrf).refused(now, index, ids);
+    if let Some(address) = shared.directory.unreserve(ids) {
         shared.subscribers.lock_pools().of(vrf).refused(now, index, address);
     }
 }
 
 /// Frees the address and prefixes that were reserved but never confirmed, when the session's actor stops.
-pub(crate) fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
-    let vrf = shared.directory.vrfs().granted((tunnel, session));
-    ipv6_prefixes::release(shared, tunnel, session);
-    shared.directory.unverified().release((tunnel, session));
-    shared.directory.vrfs().forget_grant((tunnel, session));
-    shared.directory.customer_lines().set_granted((tunnel, session), None);
-    if let Some(address) = shared.directory.unreserve((tunnel, session)) {
+pub(crate) fn release(shared: &ControlPlaneState, ids: SessionIds) {
+    let vrf = shared.directory.vrfs().granted(ids);
+    shared.subscribers.lock_prefixes().of(vrf).abandon(ids);
+    shared.directory.unverified().release(ids);
+    shared.directory.vrfs().forget_grant(ids);
+    shared.directory.customer_lines().set_granted(ids, None);
+    if let Some(address) = shared.directory.unreserve(ids) {
         let mut all = shared.subscribers.lock_pools();
         let pools = all.of(vrf);
         // The reservation of a shared address may belong to another line.
-        if pools.claimant(address).is_none_or(|claimant| claimant == (tunnel, session)) {
+        if pools.claimant(address).is_none_or(|claimant| claimant == ids) {
             pools.cancel(address);
         }
     }
