@@ -257,14 +257,9 @@ mod tests {
 
     pub(super) fn users(dir: &Path) -> Vec<String> {
         let mut users = Vec::new();
-        newest_first(
-            dir,
-            |_| true,
-            |record| {
-                users.push(String::from_utf8(record.user.clone()).expect("valid UTF-8"));
-            },
-        )
-        .expect("the history is readable");
+        let take =
+            |record: &CallRecord| users.push(String::from_utf8(record.user.clone()).expect("valid UTF-8"));
+        newest_first(dir, |_| true, take).expect("the history is readable");
         users
     }
 

@@ -178,7 +178,7 @@ impl IndexedFile {
 
     fn push(&mut self, block: IndexedRecordBlock, terms: BlockBloomFiltersBuilder) {
         if !block.bytes.is_empty() {
-            self.blocks.push(block.with_terms(terms));
+            self.blocks.push(IndexedRecordBlock { terms: terms.build(), ..block });
         }
     }
 }
@@ -212,11 +212,6 @@ impl IndexedRecordBlock {
         self.oldest_ms = self.oldest_ms.min(record.over_ms);
         self.newest_ms = self.newest_ms.max(record.over_ms);
         self.has_turned_away |= record.is_lac_turned_away();
-    }
-
-    fn with_terms(self, terms: BlockBloomFiltersBuilder) -> Self {
-        let terms = terms.build();
-        Self { terms, ..self }
     }
 }
 

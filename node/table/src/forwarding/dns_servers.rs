@@ -48,8 +48,7 @@ mod tests {
     use super::*;
 
     fn row(server: u16) -> SessionRow {
-        let server = IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, server]);
-        let IpAddr::V6(server) = server else { panic!("it is IPv6") };
+        let server = std::net::Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, server);
         SessionRow {
             grant: Grant { dns6: vec![server.octets().to_vec()], ..Grant::default() },
             ..SessionRow::default()

@@ -19,12 +19,17 @@ fn key(user: u64) -> SeriesKey {
 /// number.
 fn record(store: &MeasurementStore, users: u64, bins: std::ops::Range<u64>) {
     for number in bins {
-        store.memory().rotate(HOUR + number * 100);
-        (1..=users).for_each(|user| _ = store.memory().open.add_line(key(user), bin(number, user)));
-        store.memory().rotate(0);
-        let block = store.memory().unwritten[0].clone();
-        store.write(&block, 0).unwrap();
+        write(store, number, (1..=users).map(|user| (user, bin(number, user))));
     }
+}
+
+/// Writes the bin with this number, with one measurement for each user.
+fn write(store: &MeasurementStore, number: u64, users: impl Iterator<Item = (u64, MeasurementBin)>) {
+    store.memory().rotate(HOUR + number * 100);
+    users.for_each(|(user, bin)| _ = store.memory().open.add_line(key(user), bin));
+    store.memory().rotate(0);
+    let block = store.memory().unwritten[0].clone();
+    store.write(&block, 0).unwrap();
 }
 
 fn merge_all(store: &MeasurementStore) {
@@ -132,11 +137,7 @@ fn an_hour_of_a_busy_line_takes_631_bytes_in_100_second_bins_and_38_in_hourly_bi
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir, 1);
     for number in 0..36 {
-        store.memory().rotate(HOUR + number * 100);
-        (0..500).for_each(|user| _ = store.memory().open.add_line(key(user), bin(0, 12)));
-        store.memory().rotate(0);
-        let block = store.memory().unwritten[0].clone();
-        store.write(&block, 0).unwrap();
+        write(&store, number, (0..500).map(|user| (user, bin(0, 12))));
     }
     merge_all(&store);
     assert_eq!(Vec::from_iter(store.catalog().0.values().map(|entry| entry.bytes / 500)), [631, 38]);
