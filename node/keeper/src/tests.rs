@@ -24,6 +24,14 @@ use super::process::DescriptorKeeper;
 const EVENT_TIMEOUT_MS: u16 = 30_000;
 const QUIET_PERIOD_MS: u16 = 200;
 
+/// The events at which the keeper releases everything, even the hooks.
+const RELEASES: [fn(&mut KeeperFixture); 4] = [
+    |bed| bed.lock_data_directory(),
+    |bed| drop(fs::remove_file(bed.dir.path().join(LOCK))),
+    |bed| drop(bed.request(END, &DescriptorSet::default())),
+    |bed| bed.stop = None,
+];
+
 struct KeeperFixture {
     name: String,
     dir: TempDir,
@@ -91,14 +99,8 @@ fn ledger() -> File {
 
 #[test]
 fn keeper_clears_the_lease_and_saves_counters_whenever_forwarding_ends() {
-    let ends: [fn(&mut KeeperFixture); 5] = [
-        |bed| bed.expire_lease(),
-        |bed| bed.lock_data_directory(),
-        |bed| drop(fs::remove_file(bed.dir.path().join(LOCK))),
-        |bed| drop(bed.request(END, &DescriptorSet::default())),
-        |bed| bed.stop = None,
-    ];
-    for (number, end) in ends.into_iter().enumerate() {
+    let expire: fn(&mut KeeperFixture) = |bed| bed.expire_lease();
+    for (number, end) in [expire].into_iter().chain(RELEASES).enumerate() {
         let (mut bed, connection) = KeeperFixture::new();
         drop(connection);
         assert!(!bed.releases_within(QUIET_PERIOD_MS));
@@ -112,13 +114,7 @@ fn keeper_clears_the_lease_and_saves_counters_whenever_forwarding_ends() {
 
 #[test]
 fn held_bpf_hooks_outlive_the_lease_until_the_keeper_must_stop() {
-    let ends: [fn(&mut KeeperFixture); 4] = [
-        |bed| bed.lock_data_directory(),
-        |bed| drop(fs::remove_file(bed.dir.path().join(LOCK))),
-        |bed| drop(bed.request(END, &DescriptorSet::default())),
-        |bed| bed.stop = None,
-    ];
-    for (number, end) in ends.into_iter().enumerate() {
+    for (number, end) in RELEASES.into_iter().enumerate() {
         let ((mut bed, connection), (link, hook)) = (KeeperFixture::new(), pipe().unwrap());
         add_and_disconnect(connection, |given| {
             given.add(format!("{HOOK} 2 true"), File::from(OwnedFd::from(hook)));

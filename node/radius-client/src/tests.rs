@@ -15,7 +15,7 @@ const SECRET: &[u8] = b"s3cret";
 /// A timeout that no test should reach. No test asserts a duration.
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
-fn settings(address: std::net::SocketAddr, transport: Transport) -> Settings {
+fn start_client(address: std::net::SocketAddr, transport: Transport) -> RadiusHandle {
     let endpoint = EndpointSettings {
         group: "main".to_owned(),
         purpose: AuthOrAccounting::Accounting,
@@ -29,7 +29,14 @@ fn settings(address: std::net::SocketAddr, transport: Transport) -> Settings {
         dead_time: LONG_TIMEOUT,
         transport,
     };
-    Settings { endpoints: vec![endpoint], ..Settings::default() }
+    let settings = Settings { endpoints: vec![endpoint], ..Settings::default() };
+    RadiusHandle::start(settings, Arc::default()).expect("started")
+}
+
+fn udp_server_and_client() -> (UdpSocket, RadiusHandle) {
+    let server = UdpSocket::bind("127.0.0.1:0").expect("a socket");
+    let radius = start_client(server.local_addr().expect("bound"), Transport::Udp);
+    (server, radius)
 }
 
 fn send_request(radius: &RadiusHandle, token: u64, timeout: Duration) -> Receiver<RadiusOutcome> {
@@ -57,23 +64,18 @@ fn response(request: &[u8]) -> Vec<u8> {
 
 #[test]
 fn first_packet_on_a_new_socket_is_sent() {
-    let server = UdpSocket::bind("127.0.0.1:0").expect("a socket");
-    let address = server.local_addr().expect("bound");
-    let metrics = Arc::new(Metrics::default());
-    let radius = RadiusHandle::start(settings(address, Transport::Udp), metrics.clone()).expect("started");
+    let (server, radius) = udp_server_and_client();
     let answer = send_request(&radius, 1, LONG_TIMEOUT);
     let mut buffer = [0; 4096];
     let (length, from) = server.recv_from(&mut buffer).expect("a request");
     server.send_to(&response(&buffer[..length]), from).expect("sent");
     assert_matches!(answer.recv_timeout(LONG_TIMEOUT), Ok(RadiusOutcome::Reply { .. }));
-    assert_eq!(metrics.get(Counter::RadiusNotSent), 0);
+    assert_eq!(radius.metrics.get(Counter::RadiusNotSent), 0);
 }
 
 #[test]
 fn a_lost_request_is_sent_again_and_answered() {
-    let server = UdpSocket::bind("127.0.0.1:0").expect("a socket");
-    let address = server.local_addr().expect("bound");
-    let radius = RadiusHandle::start(settings(address, Transport::Udp), Arc::default()).expect("started");
+    let (server, radius) = udp_server_and_client();
     let answer = send_request(&radius, 1, LONG_TIMEOUT);
     let mut buffer = [0; 4096];
     let (first, _) = server.recv_from(&mut buffer).expect("a request");
@@ -94,14 +96,11 @@ fn a_lost_request_is_sent_again_and_answered() {
 
 #[test]
 fn request_fails_if_server_is_unresponsive_or_not_configured() {
-    let server = UdpSocket::bind("127.0.0.1:0").expect("a socket");
-    let address = server.local_addr().expect("bound");
-    let metrics = Arc::new(Metrics::default());
-    let radius = RadiusHandle::start(settings(address, Transport::Udp), metrics.clone()).expect("started");
+    let (_server, radius) = udp_server_and_client();
     let answer = send_request(&radius, 1, Duration::from_millis(500));
     let outcome = answer.recv_timeout(LONG_TIMEOUT);
     assert_matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence)));
-    assert_eq!(metrics.get(Counter::RadiusUnanswered), 1);
+    assert_eq!(radius.metrics.get(Counter::RadiusUnanswered), 1);
     radius.configure(Settings::default());
     let outcome = send_request(&radius, 2, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
     assert_matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::NotAsked(_))));
@@ -171,8 +170,7 @@ fn tls_server(dir: &std::path::Path) -> (std::net::SocketAddr, TlsSettings) {
 fn tls_client_reconnects_after_the_server_closes() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (address, files) = tls_server(dir.path());
-    let radius =
-        RadiusHandle::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
+    let radius = start_client(address, Transport::Tls(files));
     for token in 1..=3 {
         let outcome = send_request(&radius, token, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
         assert_matches!(outcome, Ok(RadiusOutcome::Reply { .. }), "{token}: {outcome:?}");
@@ -184,8 +182,7 @@ fn tls_request_fails_if_the_certificate_name_does_not_match() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (address, files) = tls_server(dir.path());
     let files = TlsSettings { server_name: Some("other.example".to_owned()), ..files };
-    let radius =
-        RadiusHandle::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
+    let radius = start_client(address, Transport::Tls(files));
     let outcome = send_request(&radius, 1, Duration::from_secs(2)).recv_timeout(LONG_TIMEOUT);
     assert_matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence)));
 }

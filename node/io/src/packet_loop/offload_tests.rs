@@ -130,7 +130,7 @@ fn simulate_gro(datagrams: &[Vec<u8>]) -> (Vec<u8>, Vec<(Range<usize>, usize)>) 
     (octets, messages)
 }
 
-fn read(core: &OwnedFd) -> Vec<Vec<u8>> {
+pub(super) fn read_tun_writes(core: &OwnedFd) -> Vec<Vec<u8>> {
     let mut buffer = vec![0; 70_000];
     std::iter::from_fn(|| {
         let length = recv(core.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok()?;
@@ -178,7 +178,8 @@ fn assert_upstream_parity(steps: &[(PacketSpec, Option<Anomaly>)]) {
     }
     offloaded.write_coalesced(&mut octets);
 
-    let (expected, found) = (read(&plain_core), segment_tun_writes(&read(&offloaded_core)));
+    let (expected, found) =
+        (read_tun_writes(&plain_core), segment_tun_writes(&read_tun_writes(&offloaded_core)));
     for packet in &expected {
         let Some(of) = flow(packet).filter(|of| of != &[0]) else {
             continue;
@@ -226,7 +227,7 @@ fn run_downstream(
     let mut buffer = [0; 70_000];
     let datagrams: Vec<_> =
         std::iter::from_fn(|| lac.recv(&mut buffer).ok().map(|length| buffer[..length].to_vec())).collect();
-    let back = read(&core);
+    let back = read_tun_writes(&core);
     let back = if large { segment_tun_writes(&back) } else { back };
     // Compare the families separately: their flows have different TOS values, so their datagrams may be
     // reordered.

@@ -5,11 +5,11 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::atomic::Ordering::Relaxed;
 
 use etherparse::PacketBuilder;
-use holdfast_dataplane::TableUpdate;
 use holdfast_dataplane::offload::vnet::VNET_HEADER;
 use holdfast_dataplane::offload::{Coalescer, VnetHeader};
+use holdfast_dataplane::{SharedSessionState, TableUpdate};
 use nix::sys::socket::{
-    AddressFamily, ControlMessage, MsgFlags, SockFlag, SockType, SockaddrStorage, recv, sendmsg, socketpair,
+    AddressFamily, ControlMessage, MsgFlags, SockFlag, SockType, SockaddrStorage, sendmsg, socketpair,
 };
 
 use super::*;
@@ -18,6 +18,7 @@ use crate::inter_node::tests::LoopbackCluster;
 use crate::mailbox::CrossShardDatagrams;
 use crate::packet_loop::PollSet;
 use crate::packet_loop::egress::tests::join_cluster;
+use crate::packet_loop::offload_tests::read_tun_writes;
 use crate::packet_loop::stall_recovery::tests::worker;
 use crate::poller::Poller;
 use crate::samples::entries::{session, tunnel};
@@ -38,10 +39,7 @@ fn worker_with_two_tunnels() -> (Worker, UdpSocket, OwnedFd) {
         entry.peer = lac.local_addr().expect("a bound socket");
         worker.table.apply(TableUpdate::Tunnel(entry));
         let mut session = session(id, 10, [10, 0, 0, id as u8]);
-        session.shared = std::sync::Arc::new(holdfast_dataplane::SharedSessionState::new(
-            1,
-            holdfast_dataplane::sequence::SendSequence::default(),
-        ));
+        session.shared = std::sync::Arc::new(SharedSessionState::new(1, Default::default()));
         worker.table.apply(TableUpdate::Session(session));
     }
     worker.check_for_stall(&mut ReceiveBatch::new());
@@ -74,25 +72,11 @@ fn send(lac: &UdpSocket, datagrams: &[Vec<u8>], to: SocketAddr) {
 /// Returns the GSO segment size (0 without GSO) and the total length of each packet written to the TUN
 /// device.
 fn tun_write_sizes(core: &OwnedFd) -> Vec<(u16, usize)> {
-    let mut buffer = [0; 70_000];
-    std::iter::from_fn(|| {
-        let length = recv(core.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok()?;
-        let header = buffer.first_chunk::<VNET_HEADER>().expect("a header comes first");
-        let header = VnetHeader::decode(*header).expect("a valid header");
-        Some((header.segment, length - VNET_HEADER))
-    })
-    .collect()
-}
-
-/// Returns the packets written to the TUN device, and asserts that none uses GSO.
-fn read_non_gso_packets(core: &OwnedFd) -> Vec<Vec<u8>> {
-    let mut buffer = [0; 70_000];
-    std::iter::from_fn(|| {
-        let length = recv(core.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok()?;
-        assert_eq!(buffer[..VNET_HEADER], [0; VNET_HEADER]);
-        Some(buffer[VNET_HEADER..length].to_vec())
-    })
-    .collect()
+    let sizes = |write: &Vec<u8>| {
+        let (header, packet) = write.split_first_chunk::<VNET_HEADER>().expect("a header comes first");
+        (VnetHeader::decode(*header).expect("a valid header").segment, packet.len())
+    };
+    read_tun_writes(core).iter().map(sizes).collect()
 }
 
 #[test]
@@ -136,7 +120,7 @@ fn rejected_gso_write_is_counted_per_segment() {
 /// Runs with and without io_uring.
 #[test]
 fn packets_of_many_flows_are_all_written_in_order() {
-    let written_with = |with_ring: bool| {
+    for with_ring in [false, true] {
         let (mut worker, lac, core) = worker_with_two_tunnels();
         worker.ring =
             with_ring.then(|| UringWriter::open().expect("io_uring is permitted where the tests run"));
@@ -153,13 +137,11 @@ fn packets_of_many_flows_are_all_written_in_order() {
         send(&lac, &datagrams, worker.shard.sockets[0].address);
         worker.receive(0, &mut ReceiveBatch::new());
         assert_eq!(worker.ring.is_some(), with_ring);
-        let expected: Vec<_> = datagrams.iter().map(|datagram| datagram[10..].to_vec()).collect();
-        assert_eq!(read_non_gso_packets(&core), expected);
+        let without_gso = |datagram: &Vec<u8>| [&[0; VNET_HEADER][..], &datagram[10..]].concat();
+        assert_eq!(read_tun_writes(&core), Vec::from_iter(datagrams.iter().map(without_gso)));
         let totals = worker.shard.counters.totals();
         assert_eq!((totals.uplink, totals.dropped(DropReason::TunRefused)), (40, 0));
-    };
-    written_with(false);
-    written_with(true);
+    }
 }
 
 #[test]
@@ -214,14 +196,9 @@ fn batch_larger_than_the_coalescer_is_written_completely() {
 fn cross_shard_datagrams_are_handled_before_the_socket() {
     let (mut worker, lac, core) = worker_with_two_tunnels();
     let (from, to) = (lac.local_addr().expect("a bound socket"), worker.shard.sockets[0].address);
-    let handed_over = CrossShardDatagrams {
-        via: IpsecPath::Plain,
-        from,
-        to,
-        octets: data_message(4, 4, 1),
-        segment: data_message(4, 4, 1).len(),
-        tos: 0,
-    };
+    let octets = data_message(4, 4, 1);
+    let handed_over =
+        CrossShardDatagrams { via: IpsecPath::Plain, from, to, segment: octets.len(), octets, tos: 0 };
     let neighbour = &worker.shard.shards[0].handed_over;
     neighbour.try_send(handed_over).expect("not full");
     let mut longer = data_message(4, 4, 2);
@@ -348,13 +325,11 @@ fn outer_ecn_mark_is_propagated_to_the_inner_packet() {
     };
     let received = |worker: &mut Worker| {
         worker.receive(0, &mut ReceiveBatch::new());
-        let mut buffer = [0; 100];
-        let length = recv(core.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok()?;
-        (length > VNET_HEADER).then(|| buffer[VNET_HEADER + 1])
+        Vec::from_iter(read_tun_writes(&core).iter().map(|write| write[VNET_HEADER + 1]))
     };
     for (inside, outside, expected) in [(2, 0, Some(2)), (2, 3, Some(3)), (0, 2, Some(0)), (0, 3, None)] {
         send(inside, outside);
-        assert_eq!(received(&mut worker), expected, "{inside} in {outside}");
+        assert_eq!(received(&mut worker), expected.as_slice(), "{inside} in {outside}");
     }
     let totals = worker.shard.counters.totals();
     assert_eq!((totals.uplink, totals.dropped(DropReason::Congestion)), (3, 1));
