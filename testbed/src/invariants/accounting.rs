@@ -14,7 +14,7 @@ use super::{Invariant, Violation};
 use crate::sim::{ObservedEvent, World};
 
 /// Identifies a session uniquely, although tunnel and session IDs are reused.
-type UniqueSessionKey = (TunnelId, SessionId, u64, u32);
+pub(super) type UniqueSessionKey = (TunnelId, SessionId, u64, u32);
 
 #[derive(Debug, Default)]
 pub(super) struct AccountingInvariant {
@@ -162,6 +162,6 @@ impl AccountingInvariant {
     }
 }
 
-fn identity(tunnel: TunnelId, session: SessionId, row: &SessionRow) -> UniqueSessionKey {
+pub(super) fn identity(tunnel: TunnelId, session: SessionId, row: &SessionRow) -> UniqueSessionKey {
     (tunnel, session, row.created_ms, row.call_serial)
 }

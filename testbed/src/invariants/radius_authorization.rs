@@ -6,13 +6,10 @@ use std::collections::BTreeMap;
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_protocol::{SessionId, TunnelId};
 
 use super::Invariant;
+use super::accounting::{UniqueSessionKey, identity};
 use crate::sim::{ObservedEvent, World, is_radius_user};
-
-/// Identifies a session uniquely, although tunnel and session IDs are reused.
-type UniqueSessionKey = (TunnelId, SessionId, u64, u32);
 
 #[derive(Debug, Default)]
 pub(super) struct RadiusAuthorizationInvariant {
@@ -32,8 +29,7 @@ impl Invariant for RadiusAuthorizationInvariant {
             ObservedEvent::Effect { effect: Effect::SessionChanged { tunnel, session, row, .. }, .. }
                 if row.is_open() && SessionKind::of(row).has_subscriber() =>
             {
-                let identity = (*tunnel, *session, row.created_ms, row.call_serial);
-                self.check_open_session(world, identity, row)
+                self.check_open_session(world, identity(*tunnel, *session, row), row)
             }
             _ => Ok(()),
         }
@@ -50,7 +46,7 @@ impl RadiusAuthorizationInvariant {
         let Some(ppp) = &row.ppp else { return Ok(()) };
         let classes = &row.grant.classes;
         let (tunnel, id, ..) = session;
-        if !(world.has_radius() && is_radius_user(&ppp.user)) {
+        if !(world.setup.radius && is_radius_user(&ppp.user)) {
             return classes
                 .is_empty()
                 .ok_or_else(|| format!("session {tunnel}/{id} is a local user's and has {classes:?}"));

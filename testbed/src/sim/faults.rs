@@ -169,14 +169,14 @@ impl Fault {
             dies_after: rng.millis(5, 80),
             duration: rng.millis(60, 200),
         };
-        if world.has_short_crashes() && rng.happens(700) {
+        if world.setup.brief_crashes && rng.happens(700) {
             return overtaken;
         }
-        if world.has_link_faults() && rng.happens(300) {
+        if world.setup.link_faults && rng.happens(300) {
             return draw_link_fault(rng, node, &nodes);
         }
         // Only some runs change the membership.
-        let kinds = if world.has_membership_changes() { 140 } else { 122 };
+        let kinds = if world.setup.reconfigured { 140 } else { 122 };
         match rng.below(kinds) {
             0..24 => Self::Crash { node, crash: death, duration: rng.millis(50, 8_000) },
             24..30 => Self::CrashAll { crash: death, duration: rng.millis(100, 10_000) },

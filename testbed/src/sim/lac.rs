@@ -20,6 +20,7 @@ use holdfast_protocol::{CallEnd, CloseReason, Connection, Event, SessionId, Sett
 use super::configuration::TUNNEL_SECRET;
 use super::facts::{CallNumber, DatagramOrigin, LossReason, ObservedEvent, TunnelSerial};
 use super::obstacles::Peer;
+use super::remote_lns::CLOSED_TUNNEL_LINGER;
 use super::rng::SimRng;
 use super::setup::SimulationParams;
 
@@ -31,9 +32,6 @@ const WITH_L2TPV3: u64 = 300;
 
 /// Cookie length of L2TPv3 LACs, in bytes.
 pub(super) const COOKIE: usize = 8;
-
-/// How long a closed tunnel keeps acknowledging retransmissions (RFC 2661 §5.7).
-const CLOSED_TUNNEL_LINGER: Duration = Duration::from_secs(31);
 
 /// Probability, per mille, that subscribers never redial after a LAC restart, or after hanging up while the
 /// LNS has no quorum.

@@ -300,11 +300,6 @@ impl World {
         super::node::trunks::TrunkFailureSchedule::of(&self.setup)
     }
 
-    /// Returns whether RADIUS authenticates some of the subscribers.
-    pub(crate) fn has_radius(&self) -> bool {
-        self.setup.radius
-    }
-
     /// Returns the next LNS, if this LAC's sessions are switched.
     pub(crate) fn next_lns(&self, lac: usize) -> Option<&RemoteLns> {
         self.remotes.last().filter(|_| self.setup.switching && lac == 0)

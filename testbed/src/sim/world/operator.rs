@@ -47,18 +47,6 @@ impl World {
         voters.map(|id| id.get()).filter(|id| self.setup.witness != Some(*id)).collect()
     }
 
-    pub(crate) fn has_short_crashes(&self) -> bool {
-        self.setup.brief_crashes
-    }
-
-    pub(crate) fn has_link_faults(&self) -> bool {
-        self.setup.link_faults
-    }
-
-    pub(crate) fn has_membership_changes(&self) -> bool {
-        self.setup.reconfigured
-    }
-
     /// Returns whether no membership change is pending and no voter is retired.
     pub fn is_idle(&self) -> bool {
         self.commands.is_empty()
