@@ -61,17 +61,7 @@ pub fn build(program: &Path, name: &str, output: &Path) -> Result<()> {
     let created = run(Command::new("date").args(["-u", "-d", &format!("@{time}"), "+%Y-%m-%dT%H:%M:%SZ"]))?;
     let seconds =
         time.parse().map_err(|_| Error::unmet(format!("SOURCE_DATE_EPOCH: {time:?} is not a number")))?;
-    let about = ImageMetadata {
-        name,
-        title: "Holdfast",
-        version: env!("CARGO_PKG_VERSION"),
-        // GPL is the licence of BIRD, and LGPL that of the C library.
-        licences: "Apache-2.0 AND GPL-2.0-or-later AND LGPL-2.1-or-later",
-        entrypoint: &["/usr/bin/holdfast"],
-        arguments: &["run"],
-        time: seconds,
-        created: created.trim(),
-    };
+    let about = ImageMetadata { name, time: seconds, created: created.trim() };
     let layer = image_files(&stripped)?.archive(seconds);
     let written = layer.and_then(|layer| archive::write(output, &about, &layer));
     written.map_err(|source| Error::io(output, source))

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use holdfast_dataplane::ip::{ICMPV6, UDP};
 use holdfast_ppp::frame::{self, Frame};
 use holdfast_ppp::iana::{
     ccp_option, chap_algorithm, chap_code, code, ipcp_option, lcp_option, mppe_bit, pap_code, protocol,
@@ -213,16 +214,14 @@ fn describe_chap(packet: &[u8]) -> String {
 /// Describes an IPv6 packet, with more detail for router discovery and DHCPv6, which run only between the CPE
 /// and the LNS.
 fn describe_ipv6(packet: &[u8]) -> String {
-    const ICMP: u8 = 58;
-    const UDP: u8 = 17;
     /// The DHCPv6 client and server ports (RFC 8415 §7.2).
     const PORTS: [[u8; 2]; 2] = [[0x02, 0x22], [0x02, 0x23]];
     let (next, Some(body)) = (packet.get(6).copied().unwrap_or_default(), packet.get(40..)) else {
         return "IPv6, truncated".to_owned();
     };
     match (next, body) {
-        (ICMP, [133, ..]) => "IPv6 Router Solicitation".to_owned(),
-        (ICMP, [134, ..]) => {
+        (ICMPV6, [133, ..]) => "IPv6 Router Solicitation".to_owned(),
+        (ICMPV6, [134, ..]) => {
             append_detail("IPv6 Router Advertisement".to_owned(), &describe_advertised_prefix(body))
         }
         (UDP, [_, _, high, low, _, _, _, _, kind, ..]) if PORTS.contains(&[*high, *low]) => {

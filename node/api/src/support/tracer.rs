@@ -135,15 +135,7 @@ impl Tracer {
         time: Duration,
         events: mpsc::Sender<TraceEvent>,
     ) -> Option<()> {
-        let until = Instant::now() + time;
-        self.add_trace(ActiveTrace {
-            number,
-            filter: TraceFilter::new(target),
-            until,
-            member: None,
-            is_renewed: false,
-            packets: false,
-        })?;
+        self.add_trace(number, target, Instant::now() + time, None)?;
         self.operators.lock().insert(number, events);
         Some(())
     }
@@ -162,14 +154,7 @@ impl Tracer {
             (watch.until, watch.is_renewed) = (until, true);
             return;
         }
-        let _ = self.add_trace(ActiveTrace {
-            number,
-            filter: TraceFilter::new(target),
-            until,
-            member: Some(member),
-            is_renewed: false,
-            packets: false,
-        });
+        let _ = self.add_trace(number, target, until, Some(member));
     }
 
     /// Makes a trace include the subscriber's data packets.
@@ -187,17 +172,24 @@ impl Tracer {
         with.flat_map(|watch| watch.filter.queries()).collect()
     }
 
-    fn add_trace(&self, watch: ActiveTrace) -> Option<()> {
+    fn add_trace(
+        &self,
+        number: u64,
+        target: &TraceTarget,
+        until: Instant,
+        member: Option<NodeId>,
+    ) -> Option<()> {
+        let filter = TraceFilter::new(target);
         self.retain(|watch| watch.until > Instant::now());
         let mut watches = self.watches.lock();
-        let of_node = watches.iter().enumerate().filter(|(_, other)| other.member == watch.member);
+        let of_node = watches.iter().enumerate().filter(|(_, other)| other.member == member);
         if of_node.clone().count() >= ACTIVE_TRACES_MAX {
             // Another member enforces the limit too, so one of its traces has ended and not expired here yet.
             let remote = of_node.filter(|(_, other)| other.member.is_some());
             let (ended, _) = remote.min_by_key(|(_, other)| (other.is_renewed, other.until))?;
             watches.remove(ended);
         }
-        watches.push(watch);
+        watches.push(ActiveTrace { number, filter, until, member, packets: false, is_renewed: false });
         self.is_active.store(true, Relaxed);
         Some(())
     }

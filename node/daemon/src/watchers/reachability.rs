@@ -271,32 +271,23 @@ impl ReachabilityTracker {
         let all_routers = snapshot.down().is_empty();
         let lacs = snapshot.lacs(&self.sides, self.tun);
         if let Some(lost) = self.lacs.handle_look(&lacs, all_routers) {
-            self.count_loss(lost, Counter::RoutesLost);
+            self.metrics.add(Counter::RoutesLost, lost.into());
             log_lacs(lost, self.is_member, lacs.keys().next().copied());
         }
         self.internet |= snapshot.shows_internet();
         let core = snapshot.core(&self.sides, self.tun, self.internet);
         if let Some(lost) = check_core(&mut self.core, core, others_have_core) {
-            self.count_loss(lost, Counter::CoreRoutesLost);
+            self.metrics.add(Counter::CoreRoutesLost, lost.into());
             log_core(lost, self.is_member);
-        }
-    }
-
-    fn count_loss(&self, lost: bool, counter: Counter) {
-        if lost {
-            self.metrics.count(counter);
         }
     }
 }
 
 fn sides(config: &Config) -> LacAndCoreRouters {
-    let of = |list: fn(&holdfast_config::AnycastConfig) -> &Vec<IpAddr>| {
-        let list = config.anycast.as_ref().map(list);
-        list.into_iter().flatten().copied().collect()
-    };
+    let Some(anycast) = &config.anycast else { return LacAndCoreRouters::default() };
     LacAndCoreRouters {
-        lacs: of(|anycast| &anycast.lac_neighbours),
-        core: of(|anycast| &anycast.core_neighbours),
+        lacs: anycast.lac_neighbours.iter().copied().collect(),
+        core: anycast.core_neighbours.iter().copied().collect(),
     }
 }
 

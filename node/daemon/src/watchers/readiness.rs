@@ -398,12 +398,10 @@ impl ProblemLogSchedule {
     /// Records the problems of one poll, and returns those that must be logged now.
     fn handle_poll(&mut self, problems: Vec<ServiceProblem>) -> Vec<ServiceProblem> {
         let before = std::mem::take(&mut self.lasting);
-        let lasted = |one: &ServiceProblem| {
-            let known = before.iter().find(|(other, _)| other == one);
-            known.map_or(1, |(_, polls)| polls + 1)
-        };
-        self.lasting =
-            problems.into_iter().map(|one| (lasted(&one), one)).map(|(polls, one)| (one, polls)).collect();
+        for one in problems {
+            let polls = before.iter().find(|(other, _)| *other == one).map_or(1, |(_, polls)| polls + 1);
+            self.lasting.push((one, polls));
+        }
         let is_due = |(one, polls): &&(ServiceProblem, u32)| {
             polls.is_multiple_of(REMINDER_POLLS) || (*polls == GRACE_POLLS && !one.is_logged_on_detection())
         };

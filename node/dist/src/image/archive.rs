@@ -11,16 +11,11 @@ use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use tar::{Builder, Header};
 
-/// The name, labels and entry point of an image.
+/// The name and the creation time of an image.
 #[derive(Debug)]
 pub(crate) struct ImageMetadata<'a> {
     /// The image name with its tag, as used in a pod specification.
     pub name: &'a str,
-    pub title: &'a str,
-    pub version: &'a str,
-    pub licences: &'a str,
-    pub entrypoint: &'a [&'a str],
-    pub arguments: &'a [&'a str],
     /// The creation time, in Unix seconds.
     pub time: u64,
     /// The creation time, in RFC 3339 format.
@@ -81,13 +76,14 @@ fn configuration(about: &ImageMetadata<'_>, layer: &str) -> Value {
         "created": about.created,
         "config": {
             "User": format!("{0}:{0}", super::layer::USER),
-            "Entrypoint": about.entrypoint,
-            "Cmd": about.arguments,
+            "Entrypoint": ["/usr/bin/holdfast"],
+            "Cmd": ["run"],
             "Env": ["PATH=/usr/bin"],
             "Labels": {
-                "org.opencontainers.image.title": about.title,
-                "org.opencontainers.image.version": about.version,
-                "org.opencontainers.image.licenses": about.licences,
+                "org.opencontainers.image.title": "Holdfast",
+                "org.opencontainers.image.version": env!("CARGO_PKG_VERSION"),
+                // GPL is the licence of BIRD, and LGPL that of the C library.
+                "org.opencontainers.image.licenses": "Apache-2.0 AND GPL-2.0-or-later AND LGPL-2.1-or-later",
                 "org.opencontainers.image.created": about.created,
             },
         },

@@ -47,12 +47,9 @@ pub(crate) fn lay_out(root: &Path, sources: &Path, program: &Path) -> Result<()>
     }
     let example = manual.join("examples/holdfast.toml");
     write(&example, &holdfast_config::starter("CHANGE-THIS", "CHANGE-THIS-TOO"))?;
-    install_file(&sources.join("helm/monitoring/alerts.yml"), &manual.join("examples/alerts.yml"), false)?;
-    install_file(
-        &sources.join("helm/monitoring/dashboard.json"),
-        &manual.join("examples/dashboard.json"),
-        false,
-    )?;
+    for name in ["alerts.yml", "dashboard.json"] {
+        install_file(&sources.join("helm/monitoring").join(name), &example.with_file_name(name), false)?;
+    }
     write_man_pages_and_completions(root)
 }
 

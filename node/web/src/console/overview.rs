@@ -168,14 +168,20 @@ fn nodes(cluster: &ClusterStatus) -> Markup {
     table(columns, cluster.serving().iter().map(row))
 }
 
+fn meter(percent: f64) -> Markup {
+    html! { meter max="100" low="80" high="95" optimum="0" value=(format!("{percent:.1}")) aria-label="Percent in use" {} }
+}
+
 fn aggregates(status: &StatusReport) -> Markup {
     let rows = status.aggregates.iter().flat_map(aggregates::rows).map(|row| {
-        let meter = html! {
-            @if let Some(percent) = row.percent {
-                meter max="100" low="80" high="95" optimum="0" value=(format!("{percent:.1}")) aria-label="Percent in use" {}
-            }
-        };
-        [text(&format!("{}, {}", row.name, row.direction)), meter, text(&row.used), text(&row.limit), text(&row.state)]
+        let meter = row.percent.map(meter).unwrap_or_default();
+        [
+            text(&format!("{}, {}", row.name, row.direction)),
+            meter,
+            text(&row.used),
+            text(&row.limit),
+            text(&row.state),
+        ]
     });
     table([Text("Aggregate"), MoreText("Use"), Number("In use"), MoreNumber("Limit"), Text("State")], rows)
 }
@@ -187,14 +193,8 @@ fn pools(status: &StatusReport) -> Markup {
         (&pool.pool, if pool.delegated { "IPv6 delegated" } else { "IPv6 link" }, pool.in_use, pool.size)
     });
     let row = |(name, kind, in_use, size): (&String, &str, u64, u64)| {
-        let percent = 100.0 * in_use as f64 / size.max(1) as f64;
-        let meter = html! { meter max="100" low="80" high="95" optimum="0" value=(format!("{percent:.1}")) aria-label="Percent in use" {} };
-        [
-            text(name),
-            text(kind),
-            meter,
-            text(&format!("{} of {}", human::number(in_use), human::number(size))),
-        ]
+        let count = format!("{} of {}", human::number(in_use), human::number(size));
+        [text(name), text(kind), meter(100.0 * in_use as f64 / size.max(1) as f64), text(&count)]
     };
     html! {
         @if status.pools.is_empty() && status.prefix_pools.is_empty() { p.empty { "No pool is configured." } }

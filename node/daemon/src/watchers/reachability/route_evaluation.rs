@@ -11,10 +11,10 @@ use std::net::IpAddr;
 
 use holdfast_cluster::reachability::Found;
 use holdfast_io::anycast::bird_client::BgpNeighbours;
-use holdfast_io::netlink;
+use holdfast_io::netlink::MatchedRoute;
 
 /// The kernel's route to each destination, if there is one.
-pub(crate) type RoutesByDestination = BTreeMap<IpAddr, Option<netlink::MatchedRoute>>;
+pub(crate) type RoutesByDestination = BTreeMap<IpAddr, Option<MatchedRoute>>;
 
 /// The routes and router states that one poll has found.
 #[derive(Clone, Debug, Default)]
@@ -56,8 +56,7 @@ impl RouteSnapshot {
     /// Classifies the route to each LAC. A route through the TUN device `tun` is unusable.
     pub(super) fn lacs(&self, sides: &LacAndCoreRouters, tun: Option<u32>) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
-        let classify =
-            |route: &Option<netlink::MatchedRoute>| classify_route(*route, &sides.lacs, &down, tun);
+        let classify = |route: &Option<MatchedRoute>| classify_route(*route, &sides.lacs, &down, tun);
         self.lacs.iter().map(|(lac, route)| (*lac, classify(route))).collect()
     }
 
@@ -73,11 +72,10 @@ impl RouteSnapshot {
         seen: bool,
     ) -> BTreeMap<IpAddr, Found> {
         let down = self.down();
-        let classify =
-            |route: &Option<netlink::MatchedRoute>| match classify_route(*route, &sides.core, &down, tun) {
-                Found::Nothing => Found::Nothing,
-                Found::Default | Found::Specific => Found::Specific,
-            };
+        let classify = |route: &Option<MatchedRoute>| match classify_route(*route, &sides.core, &down, tun) {
+            Found::Nothing => Found::Nothing,
+            Found::Default | Found::Specific => Found::Specific,
+        };
         let routes: BTreeMap<IpAddr, Found> =
             self.core.iter().map(|(target, route)| (*target, classify(route))).collect();
         if seen || self.shows_internet() {
@@ -113,7 +111,7 @@ impl RouteSnapshot {
 }
 
 fn classify_route(
-    route: Option<netlink::MatchedRoute>,
+    route: Option<MatchedRoute>,
     side: &BTreeSet<IpAddr>,
     down: &BTreeSet<IpAddr>,
     tun: Option<u32>,
@@ -142,22 +140,19 @@ mod tests {
     use super::*;
 
     const TUN: Option<u32> = Some(9);
+    const NO_SIDES: &LacAndCoreRouters = &LacAndCoreRouters { lacs: BTreeSet::new(), core: BTreeSet::new() };
 
     fn ip(text: &str) -> IpAddr {
         text.parse().expect("an address")
     }
 
-    fn route(prefix: u8, interface: u32, gateway: &str) -> Option<netlink::MatchedRoute> {
-        Some(netlink::MatchedRoute { prefix, interface: Some(interface), gateway: gateway.parse().ok() })
+    fn route(prefix: u8, interface: u32, gateway: &str) -> Option<MatchedRoute> {
+        Some(MatchedRoute { prefix, interface: Some(interface), gateway: gateway.parse().ok() })
     }
 
     /// Builds a snapshot with router r1 towards the LACs and r2 towards the core. `up` has their states
     /// according to BIRD.
-    fn snapshot(
-        lac: Option<netlink::MatchedRoute>,
-        core: Option<netlink::MatchedRoute>,
-        up: [bool; 2],
-    ) -> RouteSnapshot {
+    fn snapshot(lac: Option<MatchedRoute>, core: Option<MatchedRoute>, up: [bool; 2]) -> RouteSnapshot {
         let router = |is_up| BgpNeighbourState { is_up, announced: 1 };
         RouteSnapshot {
             lacs: [(ip("10.10.1.1"), lac)].into(),
@@ -184,11 +179,7 @@ mod tests {
         ];
         for (found, expected) in cases {
             let routes = snapshot(found, None, [false, true]);
-            assert_eq!(
-                first_result(&routes.lacs(&LacAndCoreRouters::default(), TUN)),
-                Some(expected),
-                "{found:?}"
-            );
+            assert_eq!(first_result(&routes.lacs(NO_SIDES, TUN)), Some(expected), "{found:?}");
         }
     }
 
@@ -204,7 +195,7 @@ mod tests {
         let by_r1 = snapshot(None, route(0, 1, "10.1.1.1"), [true, false]);
         assert_eq!(first_result(&by_r1.core(&sides, TUN, true)), Some(Found::Nothing));
         assert_eq!(
-            first_result(&by_r1.core(&LacAndCoreRouters::default(), TUN, true)),
+            first_result(&by_r1.core(NO_SIDES, TUN, true)),
             Some(Found::Specific),
             "a router that offers a route has one"
         );
@@ -215,14 +206,11 @@ mod tests {
         let lac = route(16, 1, "10.1.1.1");
         for (up, expected) in [(true, Found::Specific), (false, Found::Nothing)] {
             let routes = snapshot(lac, None, [true, up]);
-            let core = routes.core(&LacAndCoreRouters::default(), TUN, false);
+            let core = routes.core(NO_SIDES, TUN, false);
             assert_eq!(core, [(ip("10.2.1.1"), expected)].into());
-            assert_eq!(
-                first_result(&routes.core(&LacAndCoreRouters::default(), TUN, true)),
-                Some(Found::Nothing)
-            );
+            assert_eq!(first_result(&routes.core(NO_SIDES, TUN, true)), Some(Found::Nothing));
         }
-        let unknown = snapshot(None, None, [true, true]).core(&LacAndCoreRouters::default(), TUN, false);
+        let unknown = snapshot(None, None, [true, true]).core(NO_SIDES, TUN, false);
         assert!(unknown.is_empty());
     }
 
