@@ -32,16 +32,6 @@ pub struct CounterFileContents {
 }
 
 impl CounterFileContents {
-    /// Like [`Self::of`], with the totals that this node's earlier processes have left.
-    pub fn new(
-        inherited: &HashMap<String, TrafficTotals>,
-        reports: &CounterStore,
-        counted: impl Iterator<Item = (impl Into<CompactString>, TrafficTotals)>,
-    ) -> Self {
-        reports.restore_own(reports.identity(), &to_text(inherited));
-        Self::of(reports, counted)
-    }
-
     /// Records this process's counters for these sessions, and builds the files from all nodes' counters for
     /// them. If a session occurs twice, the higher totals apply.
     pub fn of(
@@ -72,7 +62,9 @@ impl CounterFileContents {
 /// Formats totals as a counter file.
 pub fn to_text(all: &HashMap<String, TrafficTotals>) -> String {
     let mut text = format!("{HEADER}\n");
-    all.iter().for_each(|(id, totals)| write_line(&mut text, id, *totals));
+    for (id, totals) in all {
+        file_format::write(&mut text, id, &[ProcessTraffic::at_least(NodeId::NONE, *totals)]);
+    }
     text
 }
 
@@ -88,12 +80,7 @@ pub fn merge_highest(
     all
 }
 
-/// Appends a line with the key `words` and the four totals.
-pub fn write_line(text: &mut String, words: impl std::fmt::Display, totals: TrafficTotals) {
-    file_format::write(text, words, &[ProcessTraffic::at_least(NodeId::NONE, totals)]);
-}
-
-/// Parses the four totals that [`write_line`] wrote after the key.
+/// Parses the next four totals of a line.
 pub(crate) fn read_totals<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<TrafficTotals> {
     let mut number = || words.next()?.parse().ok();
     Some(TrafficTotals {
@@ -103,12 +90,6 @@ pub(crate) fn read_totals<'a>(words: &mut impl Iterator<Item = &'a str>) -> Opti
         tx_octets: number()?,
         drops: 0,
     })
-}
-
-/// Parses [`CounterFileContents::text`]. Returns `None` if the file is damaged.
-pub fn parse(text: &str) -> Option<HashMap<String, TrafficTotals>> {
-    let (all, is_intact) = salvage(text);
-    is_intact.then_some(all)
 }
 
 /// Returns the totals in the undamaged lines of [`CounterFileContents::text`], and whether the file is intact.
@@ -129,22 +110,15 @@ mod tests {
     fn counter_file_round_trips() {
         let totals =
             TrafficTotals { rx_packets: 1, rx_octets: u64::MAX, tx_packets: 3, tx_octets: 4, drops: 0 };
-        let mut text = format!("{HEADER}\n");
-        write_line(&mut text, "00000001abcdef", totals);
-        let read = parse(&text).expect("our own format");
-        assert_eq!(read.get("00000001abcdef"), Some(&totals));
+        let all = HashMap::from([("00000001abcdef".to_owned(), totals)]);
+        assert_eq!(salvage(&to_text(&all)), (all, true));
     }
 
     #[test]
     fn only_changed_totals_are_reported_and_each_session_once() {
         let totals = |(id, rx_octets)| (id, TrafficTotals { rx_octets, ..TrafficTotals::default() });
         let sums = |counted: &[(&'static str, u64)]| {
-            CounterFileContents::new(
-                &HashMap::new(),
-                &CounterStore::default(),
-                counted.iter().copied().map(totals),
-            )
-            .sums
+            CounterFileContents::of(&CounterStore::default(), counted.iter().copied().map(totals)).sums
         };
         let before = sums(&[("same", 1), ("gone", 2), ("more", 3)]);
         let now = sums(&[("more", 5), ("same", 1), ("new", 6), ("more", 4), ("idle", 0)]);
@@ -154,9 +128,14 @@ mod tests {
 
     #[test]
     fn damaged_file_is_detected() {
-        assert!(parse("").is_none());
-        assert!(parse("holdfast counters 2\n").is_none());
-        assert!(parse(&format!("{HEADER}\nid 1 2 3\n")).is_none());
-        assert!(parse(&format!("{HEADER}\nid 1 2 3 x\n")).is_none());
+        for text in [
+            "",
+            "holdfast counters 2\n",
+            &format!("{HEADER}\nid 1 2 3\n"),
+            &format!("{HEADER}\nid 1 2 3 x\n"),
+        ] {
+            let (_, is_intact) = salvage(text);
+            assert!(!is_intact, "{text:?}");
+        }
     }
 }

@@ -178,15 +178,13 @@ impl CounterStore {
 
     /// Returns the path MTU in bytes from `node` to a LAC, if that node has reported it.
     pub fn path_mtu_of(&self, node: NodeId, lac: IpAddr) -> Option<u16> {
-        let mtus = self.mtus.lock();
-        mtus.get(&(node, lac)).copied()
+        self.mtus.lock().get(&(node, lac)).copied()
     }
 
     /// Returns a record sequence number. For sessions whose Stop is below it, `node` has reported its final
     /// counters.
     pub fn closed_before(&self, node: NodeId) -> u64 {
-        let closed = self.closed.lock();
-        closed.get(&node).copied().unwrap_or(0)
+        self.closed.lock().get(&node).copied().unwrap_or(0)
     }
 
     /// Records what this process has counted for a session. Returns the session's tally.
@@ -417,10 +415,8 @@ pub(crate) fn encode_path_mtus(unix: Duration, mtus: impl IntoIterator<Item = (I
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashMap;
-
     use super::*;
-    use crate::traffic::counter_files::{CounterFileContents, parse};
+    use crate::traffic::counter_files::{CounterFileContents, salvage, to_text};
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
@@ -447,7 +443,7 @@ mod tests {
     }
 
     fn file(reports: &CounterStore, ids: &[&str]) -> String {
-        CounterFileContents::new(&HashMap::new(), reports, ids.iter().map(|id| (*id, totals(0)))).others
+        CounterFileContents::of(reports, ids.iter().map(|id| (*id, totals(0)))).others
     }
 
     #[test]
@@ -470,12 +466,13 @@ mod tests {
         let frames = encode(NOW, [("a", totals(100))].into_iter());
         assert!((2..=3).all(|node| reports.take(NodeId::new(node), &frames[0]).is_some()));
         let counted = || [("a", totals(7))].into_iter();
-        let contents = CounterFileContents::new(&HashMap::new(), &reports, counted());
+        let contents = CounterFileContents::of(&reports, counted());
         assert_eq!(contents.sums.get("a").expect("it is listed").shown, totals(207));
 
-        let (reports, inherited) = (CounterStore::default(), parse(&contents.text).expect("our own format"));
-        assert!(reports.restore(&contents.others));
-        let next = CounterFileContents::new(&inherited, &reports, counted());
+        let (reports, (inherited, is_intact)) = (CounterStore::default(), salvage(&contents.text));
+        assert!(is_intact && reports.restore(&contents.others));
+        assert!(reports.restore_own(reports.identity(), &to_text(&inherited)));
+        let next = CounterFileContents::of(&reports, counted());
         assert_eq!(next.sums.get("a").map(|sum| (sum.shown, sum.own)), Some((totals(214), totals(14))));
     }
 

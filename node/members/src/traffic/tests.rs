@@ -134,8 +134,9 @@ fn counter_files_keep_per_node_totals_and_are_backward_compatible() {
             .lines()
             .skip(1)
             .filter_map(|line| counter_files::read_totals(&mut line.split(' ').skip(2)));
-        let own = counter_files::parse(&files.text).expect("intact")[ID];
-        assert_eq!(others.fold(own, TrafficTotals::plus), tally.sum(), "seed {seed}");
+        let (own, is_intact) = counter_files::salvage(&files.text);
+        assert!(is_intact, "seed {seed}");
+        assert_eq!(others.fold(own[ID], TrafficTotals::plus), tally.sum(), "seed {seed}");
     }
 }
 
@@ -190,12 +191,8 @@ impl TestMember {
         let (query, messages) = self.exchange.query(self.peers(connected), [ID].into_iter());
         for other in connected {
             assert!(!self.exchange.is_answered(&query));
-            for reply in other
-                .exchange
-                .handle_message(Duration::ZERO, self.node, &messages[0])
-                .expect("well-formed")
-                .replies
-            {
+            let outcome = other.exchange.handle_message(Duration::ZERO, self.node, &messages[0]);
+            for reply in outcome.expect("well-formed").replies {
                 self.exchange.handle_message(Duration::ZERO, other.node, &reply);
             }
         }
