@@ -314,21 +314,16 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
             );
         }
     }
-    if let Some(name) = &config.aaa.unknown_policy
-        && !config.policies.iter().any(|policy| policy.name == *name)
-    {
+    let is_unknown = |name: &&String| !config.policies.iter().any(|policy| policy.name == **name);
+    if let Some(name) = config.aaa.unknown_policy.as_ref().filter(is_unknown) {
         let text =
             format!("must be \"{REFUSE}\" or the name of a [[policy]]; no [[policy]] is named {name:?}");
         reader.mistake("aaa.unknown_policy", text);
     }
-    if let Some(name) = &config.aaa.default_policy
-        && !config.policies.iter().any(|policy| policy.name == *name)
-    {
+    if let Some(name) = config.aaa.default_policy.as_ref().filter(is_unknown) {
         reader.mistake("aaa.default_policy", format!("there is no [[policy]] named {name:?}"));
     }
-    if let Some(name) = &config.aaa.quota_policy
-        && !config.policies.iter().any(|policy| policy.name == *name)
-    {
+    if let Some(name) = config.aaa.quota_policy.as_ref().filter(is_unknown) {
         let text =
             format!("there is no [[policy]] named {name:?}; add it, or remove this key to end such sessions");
         reader.mistake("aaa.quota_policy", text);

@@ -204,13 +204,7 @@ mod tests {
     use std::assert_matches;
 
     use super::*;
-    use crate::test_config::parse_whole;
-
-    const BASE: &str = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n";
-
-    fn parse(more: &str) -> Result<Config, String> {
-        parse_whole(&format!("{BASE}{more}"))
-    }
+    use crate::test_config::parse;
 
     #[test]
     fn walled_garden_filter_is_parsed() {
@@ -229,48 +223,36 @@ mod tests {
 
     #[test]
     fn invalid_filters_are_reported_with_hints() {
-        for (more, expected) in [
-            ("[[filter]]\nname = \"f\"\n", "filter[0].rules: is missing"),
+        for (keys, expected) in [
+            ("", "filter[0].rules: is missing"),
             (
-                "[[filter]]\nname = \"f\"\nrules = [\"deny up ip from any to any\"]\n",
+                "rules = [\"deny up ip from any to any\"]\n",
                 "filter[0].rules[0]: has \"up\" where \"in\", \"out\", \"both\" is expected",
             ),
-            ("[[filter]]\nname = \"f\"\nrules = []\nanswer = \"tcp\"\n", "filter[0].answer: must be"),
+            ("rules = []\nanswer = \"tcp\"\n", "filter[0].answer: must be"),
             (
-                "[[filter]]\nname = \"f\"\nrules = []\nanswer = \"icmp\"\nportal = \"http://a/\"\n",
+                "rules = []\nanswer = \"icmp\"\nportal = \"http://a/\"\n",
                 "filter[0].answer: has no effect with a portal",
             ),
+            ("rules = []\nportal = \"a.example\"\n", "filter[0].portal: must be a URL"),
+            ("rules = []\nportal = \"http://a/\\r\\nx\"\n", "filter[0].portal: must be a URL"),
+            ("rules = []\n[[policy]]\nname = \"f\"\n", "filter[0].name: a [[policy]] is also named \"f\""),
+            ("rules = []\n[[filter]]\nname = \"f\"\nrules = []\n", "filter[1].name"),
             (
-                "[[filter]]\nname = \"f\"\nrules = []\nportal = \"a.example\"\n",
-                "filter[0].portal: must be a URL",
-            ),
-            (
-                "[[filter]]\nname = \"f\"\nrules = []\nportal = \"http://a/\\r\\nx\"\n",
-                "filter[0].portal: must be a URL",
-            ),
-            (
-                "[[filter]]\nname = \"f\"\nrules = []\n[[policy]]\nname = \"f\"\n",
-                "filter[0].name: a [[policy]] is also named \"f\"",
-            ),
-            (
-                "[[filter]]\nname = \"f\"\nrules = []\n[[filter]]\nname = \"f\"\nrules = []\n",
-                "filter[1].name",
-            ),
-            (
-                "[[policy]]\nname = \"p\"\nfilters = [\"gone\"]\n",
+                "rules = []\n[[policy]]\nname = \"p\"\nfilters = [\"gone\"]\n",
                 "policy[0].filters[0]: there is no [[filter]] named \"gone\"",
             ),
             (
-                "[[filter]]\nname = \"f\"\nportal = \"https://192.0.2.80/\"\nrules = [\"permit both tcp from any to 192.0.2.80 80\"]\n",
+                "portal = \"https://192.0.2.80/\"\nrules = [\"permit both tcp from any to 192.0.2.80 80\"]\n",
                 "filter[0].portal: port 443 of 192.0.2.80 is denied by the rules",
             ),
             (
-                "[[filter]]\nname = \"f\"\nportal = \"http://[2001:db8::1]/\"\nrules = [\"permit in tcp from any to 2001:db8::1 80\"]\n",
+                "portal = \"http://[2001:db8::1]/\"\nrules = [\"permit in tcp from any to 2001:db8::1 80\"]\n",
                 "filter[0].portal: port 80 of 2001:db8::1 is denied",
             ),
         ] {
-            let found = parse(more).expect_err(more);
-            assert!(found.contains(expected), "{more}\n{found}");
+            let found = parse(&format!("[[filter]]\nname = \"f\"\n{keys}")).expect_err(keys).to_string();
+            assert!(found.contains(expected), "{keys}\n{found}");
         }
     }
 }

@@ -115,18 +115,14 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     let lacs: HashSet<&String> = config.lacs.iter().map(|lac| &lac.name).collect();
     let listen: HashSet<_> = config.node.listen.iter().collect();
     for (index, forward) in config.forwards.iter().enumerate() {
-        for name in &forward.lacs {
-            if !lacs.contains(name) {
-                reader.mistake(
-                    &format!("forward[{index}].lacs"),
-                    format!("there is no [[lac]] named \"{name}\""),
-                );
-            }
+        let report = |key: &str, text: String| reader.mistake(&format!("forward[{index}].{key}"), text);
+        for name in forward.lacs.iter().filter(|name| !lacs.contains(name)) {
+            report("lacs", format!("there is no [[lac]] named \"{name}\""));
         }
         let mut addresses = forward.endpoints.iter().filter_map(LnsAddressOrHostname::address);
         if let Some(own) = addresses.find(|address| listen.contains(address)) {
-            reader.mistake(
-                &format!("forward[{index}].endpoints"),
+            report(
+                "endpoints",
                 format!("{own} is this node's own listen address, so switched sessions would loop"),
             );
         }

@@ -84,41 +84,29 @@ section! {
     }
 }
 
-/// What the XDP fast path does with a subscriber's packets above the rate limit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum RateMode {
-    /// Passes them to the queues of the packet threads.
-    #[default]
-    Shape,
-    /// Drops them.
-    Police,
+choices! {
+    /// What the XDP fast path does with a subscriber's packets above the rate limit.
+    pub enum RateMode {
+        /// Passes them to the queues of the packet threads.
+        Shape = "shape",
+        /// Drops them.
+        Police = "police",
+    }
 }
 
-choices!(RateMode {
-    RateMode::Shape => "shape",
-    RateMode::Police => "police"
-});
-
-/// How a session relates to the other lines of its customer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum MultiLineMode {
-    /// The session's addresses are its own.
-    #[default]
-    Off,
-    /// The lines share their fixed addresses, and one line gets the downloads.
-    Backup,
-    /// The lines also share the downloads, by packet if their delays allow it.
-    Bond,
-    /// The lines share the downloads by flow.
-    BondFlows,
+choices! {
+    /// How a session relates to the other lines of its customer.
+    pub enum MultiLineMode {
+        /// The session's addresses are its own.
+        Off = "off",
+        /// The lines share their fixed addresses, and one line gets the downloads.
+        Backup = "backup",
+        /// The lines also share the downloads, by packet if their delays allow it.
+        Bond = "bond",
+        /// The lines share the downloads by flow.
+        BondFlows = "bond-flows",
+    }
 }
-
-choices!(MultiLineMode {
-    MultiLineMode::Off => "off",
-    MultiLineMode::Backup => "backup",
-    MultiLineMode::Bond => "bond",
-    MultiLineMode::BondFlows => "bond-flows"
-});
 
 choices!(LineType {
     LineType::Auto => "auto",
