@@ -105,9 +105,10 @@ pub(crate) fn remove_own() {
     remove_where(|owner| owner == std::process::id());
 }
 
-/// Removes the namespaces and directories of testbed processes that have exited.
+/// Removes the namespaces and directories of processes that have exited. The owner's name does not matter, because
+/// test binaries and the demo build labs too. A reused PID only delays the removal.
 pub(crate) fn remove_leftovers() {
-    remove_where(|owner| !is_testbed(owner));
+    remove_where(|owner| !is_alive(owner));
 }
 
 fn remove_where(should_remove: impl Fn(u32) -> bool) {
@@ -135,6 +136,13 @@ fn owner_of(name: &str) -> Option<u32> {
     name.strip_prefix(PREFIX)?.split('-').next()?.parse().ok()
 }
 
+/// Returns whether `pid` is a live process of any program and user, and not a zombie.
+fn is_alive(pid: u32) -> bool {
+    // The process name in this file need not be UTF-8.
+    let status = fs::read(format!("/proc/{pid}/status"));
+    status.is_ok_and(|status| !String::from_utf8_lossy(&status).contains("\nState:\tZ"))
+}
+
 /// Returns whether `pid` is a live testbed process, and not a zombie or another program that has reused the
 /// PID. Several testbed builds may run concurrently under different names.
 pub(super) fn is_testbed(pid: u32) -> bool {
@@ -145,7 +153,21 @@ pub(super) fn is_testbed(pid: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::owner_of;
+    use holdfast_host::process::Process;
+    use holdfast_host::wait;
+
+    use super::*;
+
+    #[test]
+    fn owner_of_any_name_is_alive_until_it_exits() {
+        let mut owner = Process::spawn(Command::new("sleep").arg("60")).unwrap();
+        let pid = owner.child.id();
+        assert!(is_alive(pid));
+        owner.signal(Signal::SIGKILL).unwrap();
+        wait::until("the zombie counts as exited", || !is_alive(pid));
+        owner.child.wait().unwrap();
+        assert!(!is_alive(pid));
+    }
 
     #[test]
     fn owner_pid_is_parsed_from_the_namespace_name() {
