@@ -136,17 +136,18 @@ impl Options {
             sequencing: self.sequencing,
         };
         let mut verdicts = Vec::new();
-        let kinds = chosen.iter().map(|scenario| LabKind::of(scenario.needs));
+        let kinds = chosen.iter().map(|scenario| scenario.needs.lab());
         for kind in std::collections::BTreeSet::from_iter(kinds) {
             let fit: Vec<_> =
-                chosen.iter().filter(|scenario| LabKind::of(scenario.needs) == kind).copied().collect();
+                chosen.iter().filter(|scenario| scenario.needs.lab() == kind).copied().collect();
             let setting = match kind {
-                LabKind::WithRadius | LabKind::RolledBack(_) => setting.small(),
+                LabRequirement::Radius | LabRequirement::RollbackTo(_) => setting.small(),
                 _ => setting,
             };
             let (first, next) = self.programs(kind, &program)?;
             let bed = self.lab_settings(kind, seed, &first, next.as_deref());
-            let routers = RouterSetup { program: self.routers, unlinked: kind == LabKind::SplitRouters };
+            let routers =
+                RouterSetup { program: self.routers, unlinked: kind == LabRequirement::SplitRouters };
             let mut fixture =
                 ChaosFixture::open(ChaosLab::build_with_routers(&bed, routers)?, setting, image.clone())?;
             fixture.fast_ping_ms = self.ping_ms;
@@ -165,21 +166,21 @@ impl Options {
     }
 
     /// Returns the binary with which the nodes start, and the one to which they are upgraded.
-    fn programs(&self, kind: LabKind, current: &Path) -> std::io::Result<(PathBuf, Option<PathBuf>)> {
+    fn programs(&self, kind: LabRequirement, current: &Path) -> std::io::Result<(PathBuf, Option<PathBuf>)> {
         let current = current.to_owned();
         Ok(match (kind, &self.previous) {
-            (LabKind::RolledBack(_) | LabKind::PreviousPair, Some(previous)) => {
+            (LabRequirement::RollbackTo(_) | LabRequirement::PreviousPair, Some(previous)) => {
                 (previous.canonicalize()?, Some(current))
             }
-            (LabKind::PreviousPair, None) => {
+            (LabRequirement::PreviousPair, None) => {
                 (node_program::build_release(node_program::PREVIOUS_RELEASE)?, Some(current))
             }
-            (LabKind::RolledBack(commit), None) => {
+            (LabRequirement::RollbackTo(commit), None) => {
                 // The scenario needs this release too, and must not build it while its cluster runs.
                 node_program::build_release(node_program::PREVIOUS_RELEASE)?;
                 (node_program::build_release(commit)?, Some(current))
             }
-            (LabKind::Upgraded, _) => {
+            (LabRequirement::Upgrade, _) => {
                 println!(
                     "building a simulated later release, with one more field and a higher session table version"
                 );
@@ -191,31 +192,31 @@ impl Options {
 
     fn lab_settings(
         &self,
-        kind: LabKind,
+        kind: LabRequirement,
         seed: u64,
         program: &Path,
         next_program: Option<&Path>,
     ) -> ChaosLabSettings {
-        let witness = kind == LabKind::WithWitness;
+        let witness = kind == LabRequirement::Witness;
         ChaosLabSettings {
             program: program.to_owned(),
             next_program: next_program.map(Path::to_owned),
             nodes: match kind {
-                LabKind::WithWitness => NODES_WITH_WITNESS,
-                LabKind::Pair | LabKind::PreviousPair => 2,
+                LabRequirement::Witness => NODES_WITH_WITNESS,
+                LabRequirement::Pair | LabRequirement::PreviousPair => 2,
                 _ => self.nodes,
             },
             witness,
             bfd_ms: self.bfd_ms,
-            radius: matches!(kind, LabKind::WithRadius | LabKind::RolledBack(_)),
-            switched: kind == LabKind::WithNextLns,
-            ipsec: kind == LabKind::WithIpsec,
-            mppe: kind == LabKind::WithMppe || (self.mppe && kind == LabKind::Standard),
+            radius: matches!(kind, LabRequirement::Radius | LabRequirement::RollbackTo(_)),
+            switched: kind == LabRequirement::NextLns,
+            ipsec: kind == LabRequirement::Ipsec,
+            mppe: kind == LabRequirement::Mppe || (self.mppe && kind == LabRequirement::Cluster),
             l2tpv3: match kind {
-                LabKind::WithL2tpv3 | LabKind::RolledBack(_) => self.l2tpv3.or(Some(Transport::Ip)),
-                _ => self.l2tpv3.filter(|_| matches!(kind, LabKind::Standard | LabKind::WithRadius)),
+                LabRequirement::L2tpv3 | LabRequirement::RollbackTo(_) => self.l2tpv3.or(Some(Transport::Ip)),
+                _ => self.l2tpv3.filter(|_| matches!(kind, LabRequirement::Cluster | LabRequirement::Radius)),
             },
-            rate_limits: kind == LabKind::Standard,
+            rate_limits: kind == LabRequirement::Cluster,
             sites: true,
             seed,
             ..ChaosLabSettings::default()
@@ -257,44 +258,6 @@ pub fn prepare() -> std::result::Result<(), Box<dyn std::error::Error>> {
     cleanup::install_for_namespaces()?;
     install_missing(CHAOS_PROGRAMS)?;
     Ok(())
-}
-
-/// A lab configuration. Scenarios of the same kind share one lab.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum LabKind {
-    Standard,
-    Upgraded,
-    RolledBack(&'static str),
-    SplitRouters,
-    WithWitness,
-    Pair,
-    PreviousPair,
-    Recovered,
-    WithRadius,
-    WithNextLns,
-    WithIpsec,
-    WithMppe,
-    WithL2tpv3,
-}
-
-impl LabKind {
-    fn of(needs: LabRequirement) -> Self {
-        match needs {
-            LabRequirement::Anything | LabRequirement::Cluster => Self::Standard,
-            LabRequirement::Upgrade => Self::Upgraded,
-            LabRequirement::RollbackTo(commit) => Self::RolledBack(commit),
-            LabRequirement::SplitRouters => Self::SplitRouters,
-            LabRequirement::Pair => Self::Pair,
-            LabRequirement::PreviousPair => Self::PreviousPair,
-            LabRequirement::Recovery => Self::Recovered,
-            LabRequirement::Witness => Self::WithWitness,
-            LabRequirement::Radius => Self::WithRadius,
-            LabRequirement::NextLns => Self::WithNextLns,
-            LabRequirement::Ipsec => Self::WithIpsec,
-            LabRequirement::Mppe => Self::WithMppe,
-            LabRequirement::L2tpv3 => Self::WithL2tpv3,
-        }
-    }
 }
 
 /// Runs scenarios on one fixture and prints a result line for each.

@@ -43,8 +43,8 @@ pub(crate) struct Scenario {
     pub play: fn(&mut ChaosFixture) -> Result<()>,
 }
 
-/// The kind of lab that a scenario requires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The kind of lab that a scenario requires. The labs are built in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LabRequirement {
     /// One node is enough.
     Anything,
@@ -74,6 +74,13 @@ pub(crate) enum LabRequirement {
     Mppe,
     /// Several nodes whose LACs and site-to-site tunnels use L2TPv3.
     L2tpv3,
+}
+
+impl LabRequirement {
+    /// The lab that meets this requirement. Scenarios with the same lab share it.
+    pub(super) fn lab(self) -> Self {
+        if self == Self::Anything { Self::Cluster } else { self }
+    }
 }
 
 /// All scenarios, in the order in which `--all` runs them.
