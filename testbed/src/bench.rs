@@ -312,11 +312,6 @@ impl Options {
     }
 }
 
-/// The command that makes every session ping `host` at this interval, and none at the fast one. 0 stops the pings.
-pub(crate) fn ping_every(interval_ms: u64, host: Option<Ipv4Addr>) -> Command {
-    Command::Ping { interval_ms, host, fast_sessions: 0, fast_interval_us: 0 }
-}
-
 fn start_node(program: &Path, settings: &Settings) -> Result<NodeUnderTest, Error> {
     let mut node = NodeUnderTest::with(program, settings)?;
     node.daemon.start()?;

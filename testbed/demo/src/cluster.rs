@@ -97,12 +97,7 @@ impl ClusterDemo {
         chart.print_message(&format!("connecting {sessions} subscribers over {tunnels} L2TP tunnels, plus those that measure the control gap"));
         let mut fixture = ChaosFixture::open(bed, setting, None)?;
         fixture.begin()?;
-        fixture.simulator.request(&Command::Ping {
-            interval_ms: interval_ms.into(),
-            host: Some(CORE),
-            fast_sessions: 0,
-            fast_interval_us: 0,
-        })?;
+        fixture.simulator.ping_every(interval_ms.into(), Some(CORE))?;
         let report = fixture.simulator.report()?;
         chart.begin(&report);
         chart.print_message(&format!(

@@ -94,12 +94,7 @@ impl Demo {
             self.screen.print_message(&format!("  {count} calls failed: {reason}"));
         }
         let interval_ms = u64::try_from(PING_INTERVAL.as_millis()).expect("short");
-        self.simulator.request(&holdfast_lab::load_generator::Command::Ping {
-            interval_ms,
-            host: None,
-            fast_sessions: 0,
-            fast_interval_us: 0,
-        })?;
+        self.simulator.ping_every(interval_ms, None)?;
         self.screen
             .print_message("each subscriber pings the node through its PPP session 10 times per second");
         Ok(())

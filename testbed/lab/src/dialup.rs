@@ -111,31 +111,31 @@ impl<'a> Xl2tpdClient<'a> {
 
     /// Waits until the interface of the last call is up.
     pub fn wait_up(&self) -> Result<PppInterface> {
-        self.guest
-            .wait_for("the client's PPP interface", INTERFACE_UP_TIMEOUT, self.since, |line| {
-                parse_interface_event(line, "up")
-            })
-            .map_err(|error| Error::unmet(format!("{error}\n{}", self.logs())))
+        self.wait_for_event("the client's PPP interface", INTERFACE_UP_TIMEOUT, |line| {
+            parse_interface_event(line, "up")
+        })
     }
 
     /// Like [`Self::wait_up`], for IPV6CP. Returns the interface name and the LNS's link-local address.
     pub fn wait_ipv6_up(&self) -> Result<(String, Ipv6Addr)> {
-        self.guest
-            .wait_for("the client's IPv6", INTERFACE_UP_TIMEOUT, self.since, |line| {
-                let mut words = line.strip_prefix("ppp6 up")?.split_whitespace();
-                let name = words.next()?.to_owned();
-                Some((name, words.nth(1)?.parse().ok()?))
-            })
-            .map_err(|error| Error::unmet(format!("{error}\n{}", self.logs())))
+        self.wait_for_event("the client's IPv6", INTERFACE_UP_TIMEOUT, |line| {
+            let mut words = line.strip_prefix("ppp6 up")?.split_whitespace();
+            let name = words.next()?.to_owned();
+            Some((name, words.nth(1)?.parse().ok()?))
+        })
     }
 
     /// Waits until the interface of the last call is down.
     pub fn wait_down(&self, limit: Duration) -> Result<()> {
-        self.guest
-            .wait_for("the client's interface going down", limit, self.since, |line| {
-                parse_interface_event(line, "down").map(drop)
-            })
-            .map_err(|error| Error::unmet(format!("{error}\n{}", self.logs())))
+        self.wait_for_event("the client's interface going down", limit, |line| {
+            parse_interface_event(line, "down").map(drop)
+        })
+    }
+
+    /// Waits for an event since the last dial. An error includes the client's logs.
+    fn wait_for_event<T>(&self, what: &str, limit: Duration, pick: impl Fn(&str) -> Option<T>) -> Result<T> {
+        let event = self.guest.wait_for(what, limit, self.since, pick);
+        event.map_err(|error| Error::unmet(format!("{error}\n{}", self.logs())))
     }
 
     /// Tells xl2tpd to hang up and waits for pppd to take the interface down.

@@ -129,7 +129,7 @@ impl NodeUnderTest {
     /// Writes the configuration, starts the node, and waits until it listens.
     pub fn start(program: &Path, settings: &Settings) -> Result<Self> {
         let mut node = Self::with(program, settings).map_err(|source| Error::io("configuration", source))?;
-        node.daemon.start().map_err(Error::unmet)?;
+        node.daemon.start()?;
         Ok(node)
     }
 
@@ -140,14 +140,14 @@ impl NodeUnderTest {
     /// Kills the node and waits until its data directory is unlocked. With `[anycast]`, the daemon exits
     /// shortly after its parent process.
     pub fn kill(&mut self) -> Result<()> {
-        self.daemon.kill().map_err(Error::unmet)?;
+        self.daemon.kill()?;
         let lock = self.data_dir().join("lock");
         let free = fs::File::open(&lock).and_then(|lock| lock.lock());
         free.map_err(|source| Error::io(&lock, source))
     }
 
     pub fn terminate(&mut self) -> Result<()> {
-        let status = self.daemon.terminate().map_err(Error::unmet)?;
+        let status = self.daemon.terminate()?;
         expect_that(status.success(), || format!("the node ended with {status}"))
     }
 

@@ -18,7 +18,6 @@ use serde::Serialize;
 
 use super::BenchParams;
 use super::radius::{self, FIXED_BLOCKS, FIXED_USER, MockRadiusServer};
-use crate::bench::ping_every;
 use crate::chaos;
 
 pub(super) use self::many_sessions::hold;
@@ -174,7 +173,7 @@ impl ScaleFixture {
 
     /// Stops the small simulator's pings, which use a third of a core.
     fn stop_pings(&mut self) -> Result<()> {
-        self.fixture.simulator.request(&ping_every(0, None))?;
+        self.fixture.simulator.ping_every(0, None)?;
         Ok(())
     }
 

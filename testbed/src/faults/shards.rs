@@ -9,7 +9,6 @@ use holdfast_lab::node_config::Settings;
 use super::ScenarioRunOptions;
 use super::error::{Error, ScenarioOutcome, ensure};
 use super::fixture::{NodeFixture, ensure_undisturbed};
-use crate::bench::ping_every;
 
 const SHARDS: usize = 4;
 const TUNNELS: u32 = 100;
@@ -24,7 +23,7 @@ pub(crate) fn spread(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Er
         holdfast_lab::load_generator::LoadGeneratorConfig { lacs: 10, ..fixture.plan(TUNNELS, SESSIONS) };
     let mut simulator = fixture.dial(&plan, SESSIONS)?;
     let before = fixture.status()?;
-    simulator.request(&ping_every(50, None))?;
+    simulator.ping_every(50, None)?;
     std::thread::sleep(TRAFFIC_DURATION);
     let after = fixture.status()?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;

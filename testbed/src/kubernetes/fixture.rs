@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_host::Result;
 use holdfast_host::command::current_executable;
-use holdfast_host::{Error, Result};
 use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 
 use super::KubernetesAccessOptions;
@@ -74,16 +74,11 @@ impl HelmChartFixture {
             secret: Some(SECRET.to_owned()),
             ..LoadGeneratorConfig::default()
         };
-        let mut simulator =
-            Simulator::spawn_by(outside.lac.command(current_executable()), &plan).map_err(Error::unmet)?;
-        simulator.dial(sessions, Some(50)).map_err(Error::unmet)?;
+        let mut simulator = Simulator::spawn_by(outside.lac.command(current_executable()), &plan)?;
+        simulator.dial(sessions, Some(50))?;
         let all = u64::from(sessions);
-        simulator
-            .wait_until("all sessions up", DIAL_TIMEOUT, |report| report.sessions_open == all)
-            .map_err(Error::unmet)?;
-        let ping =
-            Command::Ping { interval_ms: PING_MS, host: Some(CORE), fast_sessions: 0, fast_interval_us: 0 };
-        simulator.request(&ping).map_err(Error::unmet)?;
+        simulator.wait_until("all sessions up", DIAL_TIMEOUT, |report| report.sessions_open == all)?;
+        simulator.ping_every(PING_MS, Some(CORE))?;
         let mut fixture = Self {
             simulator,
             release,
@@ -103,13 +98,13 @@ impl HelmChartFixture {
     /// Runs an operation and records its effect on the subscribers.
     pub(crate) fn measure(&mut self, what: &str, action: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let start = Instant::now();
-        self.simulator.request(&Command::Mark).map_err(Error::unmet)?;
+        self.simulator.request(&Command::Mark)?;
         action(self)?;
         let seconds = start.elapsed().as_secs_f64();
         std::thread::sleep(OBSERVATION_TIME);
-        let report = self.simulator.report().map_err(Error::unmet)?;
+        let report = self.simulator.report()?;
         let since = report.since_mark.clone().unwrap_or_default();
-        let checked = self.simulator.check(CHECK_TIMEOUT).map_err(Error::unmet)?;
+        let checked = self.simulator.check(CHECK_TIMEOUT)?;
         let (lost, renegotiated) = self.before;
         self.before = (report.sessions_lost, report.sessions_renegotiated);
         let seen = OperationResult {

@@ -47,8 +47,7 @@ impl IspNetwork {
             run_on_router(router, &peer)?;
             run_on_router(router, &format!("ip address add {gateway}/24 dev {host}"))?;
             run_on_router(router, &format!("ip link set {host} up"))?;
-            namespace.ip(&format!("address add {address}/24 dev eth0"))?;
-            namespace.ip("link set eth0 up")?;
+            namespace.bring_up("eth0", format!("{address}/24"))?;
             namespace.ip(&format!("route add default via {gateway}"))?;
         }
         for next in 1..u32::from(LACS) {

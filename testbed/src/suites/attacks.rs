@@ -161,7 +161,7 @@ impl Bed {
     }
 
     fn flood_is_reported(&mut self, address: &str) -> Result<()> {
-        wait_until("the flood is a problem", WAIT_TIMEOUT + Duration::from_secs(60), || {
+        wait_until::<Error>("the flood is a problem", WAIT_TIMEOUT + Duration::from_secs(60), || {
             self.flood(address)?;
             Ok(self.node.status()?.conditions.iter().any(|it| it.code == "subscriber_flooded"))
         })?;
@@ -184,7 +184,7 @@ impl Bed {
         };
         for [address, net] in [[address, address], IPV6] {
             let before = received()?;
-            wait_until("the flood arrives", WAIT_TIMEOUT, || {
+            wait_until::<Error>("the flood arrives", WAIT_TIMEOUT, || {
                 self.flood(address)?;
                 Ok(received()? > before + 400 * PACKET_BYTES as u64)
             })?;
@@ -206,7 +206,7 @@ impl Bed {
         until_route(router, IPV6[1], "blackhole")?;
         router.ip(&format!("route add {address} via 10.71.0.2 metric 1"))?;
         let before = self.session()?;
-        wait_until("the node drops the packets", WAIT_TIMEOUT, || {
+        wait_until::<Error>("the node drops the packets", WAIT_TIMEOUT, || {
             self.flood(address)?;
             Ok(self.session()?.drops > before.drops + 400)
         })?;

@@ -38,8 +38,7 @@ impl RealClient {
         let _ = Self::set_upstream_enabled(lac, true);
         let _ = fs::remove_dir_all(dir.join("guest"));
         lac.ip(&format!("tuntap add {TAP} mode tap"))?;
-        lac.ip(&format!("addr add {GATEWAY}/24 dev {TAP}"))?;
-        lac.ip(&format!("link set {TAP} up"))?;
+        lac.bring_up(TAP, format!("{GATEWAY}/24"))?;
         let guest = Guest::boot(image, &image.client(), lac, TAP, &dir.join("guest"), ADDRESS)?;
         guest.check(&format!("ip addr add {ADDRESS}/24 dev eth0; ip route add {ANYCAST} via {GATEWAY}"))?;
         let mut dialup = DialupSettings::new(ANYCAST, user, user);

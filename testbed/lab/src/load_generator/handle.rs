@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::UdpSocket;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -140,6 +140,11 @@ impl Simulator {
     /// Dials `sessions` subscribers at `rate` a second.
     pub fn dial_paced(&mut self, sessions: u32, rate: f64) -> Result<(), Error> {
         self.request(&Command::Dial { sessions, rate: Some(rate), concurrency: None }).map(drop)
+    }
+
+    /// Makes every session ping at the same interval. An interval of 0 stops the pings. See [`Command::Ping`].
+    pub fn ping_every(&mut self, interval_ms: u64, host: Option<Ipv4Addr>) -> Result<(), Error> {
+        self.request(&Command::Ping { interval_ms, host, fast_sessions: 0, fast_interval_us: 0 }).map(drop)
     }
 
     /// Sets a trigger that fires `delay` after `moment` has occurred `count` more times, and then kills the

@@ -4,7 +4,7 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use holdfast_host::{Error, Result};
+use holdfast_host::Result;
 use holdfast_lab::next_lns;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 
@@ -35,7 +35,7 @@ pub(crate) struct FreezeGuard<'a>(&'a NodeUnderTest);
 
 impl<'a> FreezeGuard<'a> {
     pub(super) fn new(node: &'a NodeUnderTest) -> Result<Self> {
-        node.daemon.freeze().map_err(Error::unmet)?;
+        node.daemon.freeze()?;
         Ok(Self(node))
     }
 }

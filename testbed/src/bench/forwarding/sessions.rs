@@ -11,7 +11,6 @@ use holdfast_lab::node_config::USER;
 
 use super::steering::LacSockets;
 use super::topology::{BenchTopology, CORE, SERVER, lac_address};
-use crate::bench::ping_every;
 
 /// How long the sessions may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -87,7 +86,7 @@ impl EstablishedSessions {
             ..LoadGeneratorConfig::default()
         };
         Ok(Self {
-            simulator: Simulator::start_thread_on(&plan, theirs).map_err(Error::unmet)?,
+            simulator: Simulator::start_thread_on(&plan, theirs)?,
             sockets,
             subscribers: Vec::new(),
             tunnels: layout.tunnels.min(layout.sessions),
@@ -109,7 +108,7 @@ impl EstablishedSessions {
     /// Dials until `sessions` sessions are up, redialling failed calls.
     fn call(&mut self, sessions: u32, concurrency: u32) -> Result<()> {
         let all = u64::from(sessions);
-        let mut report = self.simulator.report().map_err(Error::unmet)?;
+        let mut report = self.simulator.report()?;
         for attempt in 0..ATTEMPTS {
             let missing = all.saturating_sub(report.sessions_open);
             if missing == 0 {
@@ -120,12 +119,11 @@ impl EstablishedSessions {
             }
             let requested = report.sessions_asked + missing;
             let missing = u32::try_from(missing).expect("the count fits in u32");
-            self.simulator.dial(missing, Some(concurrency)).map_err(Error::unmet)?;
+            self.simulator.dial(missing, Some(concurrency))?;
             let timeout = DIAL_TIMEOUT + TIMEOUT_PER_CALL * missing;
-            let settled = self.simulator.wait_until("call setup to finish", timeout, |report| {
+            report = self.simulator.wait_until("call setup to finish", timeout, |report| {
                 report.sessions_asked == requested && report.sessions_pending == 0
-            });
-            report = settled.map_err(Error::unmet)?;
+            })?;
         }
         expect_that(report.sessions_open == all, || {
             format!("{} of {sessions} sessions came up: {:?}", report.sessions_open, report.failures)
@@ -134,7 +132,7 @@ impl EstablishedSessions {
 
     /// Fetches the established sessions from the simulator.
     fn fetch_subscribers(&mut self) -> Result<()> {
-        let lines = self.simulator.sessions().map_err(Error::unmet)?;
+        let lines = self.simulator.sessions()?;
         self.subscribers = lines
             .iter()
             .filter_map(|line| Some(Subscriber { ids: line.ids?, address: line.address? }))
@@ -144,21 +142,20 @@ impl EstablishedSessions {
 
     /// Checks that the server forwards in both directions, by pinging the core host from the sessions.
     pub(crate) fn expect_forwarding(&mut self) -> Result<()> {
-        let ping = |interval_ms| ping_every(interval_ms, Some(CORE));
-        let before = self.simulator.report().map_err(Error::unmet)?.pings_answered;
-        self.simulator.request(&ping(1000)).map_err(Error::unmet)?;
+        let before = self.simulator.report()?.pings_answered;
+        self.simulator.ping_every(1000, Some(CORE))?;
         // Some pings are lost when very many sessions ping at once.
         let all = self.subscribers.len().min(REQUIRED_PING_REPLIES) as u64;
         let answered = self.simulator.wait_until("answers from the core", PING_TIMEOUT, |report| {
             report.pings_answered >= before + all
         });
-        self.simulator.request(&ping(0)).map_err(Error::unmet)?;
+        self.simulator.ping_every(0, Some(CORE))?;
         answered.map(drop).map_err(Error::unmet)
     }
 
     /// Sessions that were lost under the load.
     pub(crate) fn lost(&mut self) -> Result<u64> {
-        let report = self.simulator.report().map_err(Error::unmet)?;
+        let report = self.simulator.report()?;
         Ok(report.sessions_lost)
     }
 

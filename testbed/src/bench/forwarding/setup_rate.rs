@@ -84,17 +84,16 @@ fn measure(
         Ok::<_, Error>(Instant::now())
     };
     wait_for_starts(open)?;
-    simulator.request(&Command::ResetMeasurements).map_err(Error::unmet)?;
+    simulator.request(&Command::ResetMeasurements)?;
     let (ran, others) = (cpu::process_cpu_time(server.pid())?, cpu::CoreTicks::now(&cores.others)?);
     let start = Instant::now();
-    simulator.dial(SESSIONS, Some(CONCURRENCY)).map_err(Error::unmet)?;
+    simulator.dial(SESSIONS, Some(CONCURRENCY))?;
     let accounted = wait_for_starts(open + SESSIONS)?;
     let all_open = |report: &SimulatorReport| report.sessions_open == u64::from(open + SESSIONS);
-    let report =
-        simulator.wait_until("the end of the setup", SETUP_TIMEOUT, all_open).map_err(Error::unmet)?;
+    let report = simulator.wait_until("the end of the setup", SETUP_TIMEOUT, all_open)?;
     let ran = cpu::process_cpu_time(server.pid())?.saturating_sub(ran);
     let others = cpu::CoreTicks::now(&cores.others)?.busy_since(others);
-    let silent = simulator.check(SETUP_TIMEOUT).map_err(Error::unmet)?.sessions_silent();
+    let silent = simulator.check(SETUP_TIMEOUT)?.sessions_silent();
     expect_that(silent == 0, || format!("{silent} sessions do not answer"))?;
 
     let note = match (server, radius) {

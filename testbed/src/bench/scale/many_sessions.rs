@@ -11,8 +11,8 @@ use holdfast_lab::daemon::MemoryUsage;
 use holdfast_lab::load_generator::Command;
 
 use super::{POLL_INTERVAL, Result, STEP_TIMEOUT, ScaleFixture, ScaleResult, WEB_PORT, longest};
+use crate::bench::BenchParams;
 use crate::bench::forwarding::cpu;
-use crate::bench::{BenchParams, ping_every};
 
 const SESSIONS_PER_TUNNEL: u32 = 250;
 /// Wait for accounting and snapshots to catch up, and also the duration of the idle CPU measurement. It spans
@@ -96,9 +96,9 @@ impl ScaleFixture {
     /// Shows that the core reaches the fixed addresses, and gives every session counters to store and report.
     fn ping_all(&mut self) -> Result<()> {
         let all = u64::from(self.result.sessions);
-        self.bulk.request(&ping_every(all / PINGS_PER_MS, Some(CORE)))?;
+        self.bulk.ping_every(all / PINGS_PER_MS, Some(CORE))?;
         self.bulk.wait_until("a ping of each session", STEP_TIMEOUT, |report| report.pings_sent >= all)?;
-        self.bulk.request(&ping_every(0, Some(CORE)))?;
+        self.bulk.ping_every(0, Some(CORE))?;
         std::thread::sleep(Duration::from_secs(1));
         let report = self.bulk.report()?;
         self.record(

@@ -179,7 +179,7 @@ fn start_remote_peer(bed: &ChaosLab, switch: &Namespace) -> Result<NodeUnderTest
         ..Settings::default()
     };
     let mut node = NodeUnderTest::with(bed.program(), &settings)?;
-    node.daemon.start().map_err(Error::unmet)?;
+    node.daemon.start()?;
     Ok(node)
 }
 

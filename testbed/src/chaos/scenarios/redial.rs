@@ -10,7 +10,6 @@ use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, SimulatorReport
 
 use super::sick::recover;
 use super::steps::spawn_lacs;
-use crate::bench::ping_every;
 
 /// Tunnels per wave. Three waves leave less than 10 % of the IDs free.
 const TUNNELS: u32 = 20_000;
@@ -60,7 +59,7 @@ pub(crate) fn storm(fixture: &mut ChaosFixture) -> Result<()> {
 /// up.
 fn wave(fixture: &mut ChaosFixture, number: usize, tunnels: u32) -> Result<u64> {
     // Stop the fast pings: 20,000 per second would use the CPU time that the waves need.
-    fixture.simulator.request(&ping_every(1_000, None))?;
+    fixture.simulator.ping_every(1_000, None)?;
     fixture.bed.lac.ip("route replace local 10.10.4.0/22 dev lo")?;
     let plan = LoadGeneratorConfig {
         lacs: LACS,

@@ -24,7 +24,6 @@ use rand::RngExt;
 use self::mass_redial::RedialledCarrier;
 use self::schedule::{Fault, ScheduledFault};
 use super::steps::{isolate, node_ids};
-use crate::bench::ping_every;
 
 pub(crate) const NAME: &str = "soak";
 
@@ -43,7 +42,7 @@ const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 pub(crate) fn run(fixture: &mut ChaosFixture) -> Result<()> {
     let (seed, members) = (fixture.params.seed, fixture.bed.nodes.len());
     expect_that(members >= 3, || "the soak needs at least three nodes".into())?;
-    fixture.simulator.request(&ping_every(PING_INTERVAL_MS, Some(CORE)))?;
+    fixture.simulator.ping_every(PING_INTERVAL_MS, Some(CORE))?;
     fixture.simulator.request(&Command::Probe { interval_ms: HELLO_INTERVAL_MS, repeat_ms: 0 })?;
     log(fixture, &format!("soak for {:?} with seed {seed}", fixture.duration))?;
     let end = Instant::now() + fixture.duration;

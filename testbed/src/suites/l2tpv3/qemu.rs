@@ -64,7 +64,7 @@ pub(crate) fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
         transfer((&lan, &bed.near), near)
     });
     result.map_err(|error| Error::unmet(format!("{error}\n{}", node.daemon.tail())))?;
-    node.daemon.kill().map_err(Error::unmet)?;
+    node.daemon.kill()?;
     expect_host_hidden(&bed, &lan)
 }
 

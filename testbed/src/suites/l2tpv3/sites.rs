@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use holdfast_host::Result;
 use holdfast_host::command::run;
-use holdfast_host::{Error, Result};
 use holdfast_lab::capture::retry;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::node_api;
@@ -59,12 +59,12 @@ fn run_scenario(bed: &NamespacePair, nodes: &mut [NodeUnderTest; 2]) -> Result<(
     let before = sessions(&nodes[1])?;
     expect_tunnels(&nodes[1])?;
     for end in [1, 0] {
-        nodes[end].daemon.kill().map_err(Error::unmet)?;
+        nodes[end].daemon.kill()?;
         // V-46: the other node gets "port unreachable" and "protocol unreachable" meanwhile.
         for number in 0..SITES.len() {
             expect_that(ping(bed, 1 - end, number, "-W 0.1").is_err(), || "a dead node forwards".to_owned())?;
         }
-        nodes[end].daemon.start().map_err(Error::unmet)?;
+        nodes[end].daemon.start()?;
         retry(|| ping_all(bed))?;
     }
     let old = format!("secret = \"{SECRET}\"");

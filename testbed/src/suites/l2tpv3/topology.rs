@@ -72,7 +72,7 @@ pub(super) fn restart(node: &mut NodeUnderTest) -> Result<()> {
 
 /// Kills the node, and starts it again without its data.
 pub(super) fn restart_without_data(node: &mut NodeUnderTest) -> Result<()> {
-    node.daemon.kill().map_err(Error::unmet)?;
+    node.daemon.kill()?;
     std::fs::remove_dir_all(node.data_dir()).map_err(Error::unmet)?;
     node.daemon.start().map_err(Error::unmet)
 }

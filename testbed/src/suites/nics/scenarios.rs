@@ -172,16 +172,16 @@ impl NicFixture {
 
     /// Returns when the subscriber is in the XDP maps of node 1.
     fn call(&mut self) -> Result<()> {
-        self.lac.dial(1, None).map_err(Error::unmet)?;
+        self.lac.dial(1, None)?;
         wait_for("the call", || {
-            let report = self.lac.report().map_err(Error::unmet)?;
+            let report = self.lac.report()?;
             Ok(report.sessions_open == 1 && self.bed.members[0].fast_path().sessions == 1)
         })
     }
 
     fn hang_up(&mut self) -> Result<()> {
         let all = Command::HangUp { from: 0, sessions: None, by: Default::default() };
-        self.lac.request(&all).map_err(Error::unmet)?;
+        self.lac.request(&all)?;
         let is_empty = |member: &Member| member.fast_path().sessions == 0;
         wait_for("the end of the call", || Ok(self.bed.members.iter().all(is_empty)))
     }
@@ -190,7 +190,7 @@ impl NicFixture {
     fn expect_pings(&mut self) -> Result<()> {
         let mut first = None;
         wait_for("answers to the subscriber's pings", || {
-            let report = self.lac.report().map_err(Error::unmet)?;
+            let report = self.lac.report()?;
             expect_that(report.sessions_lost == 0, || format!("a session was lost: {:?}", report.losses))?;
             Ok(report.pings_answered >= *first.get_or_insert(report.pings_answered) + 10)
         })

@@ -17,7 +17,6 @@ use nix::sys::signal::Signal;
 use super::fixture::{RadiusFixture, server};
 use super::mock_server::{Request, Server};
 use super::{Test, mock_server as scripted};
-use crate::bench::ping_every;
 
 pub(super) const TESTS: &[Test] = &[
     Test {
@@ -79,24 +78,18 @@ pub(super) fn octets_of(record: &AccountingRecord, direction: &str) -> Result<u6
 
 /// Sends at least 100 pings, waits for all replies, and returns the number of pings.
 pub(super) fn ping(simulator: &mut Simulator) -> Result<u64> {
-    let set = |simulator: &mut Simulator, interval_ms| {
-        simulator.request(&ping_every(interval_ms, None)).map_err(Error::unmet)
-    };
-    set(simulator, 10)?;
-    let some = simulator.wait_until("answers", TIMEOUT, |report| report.pings_answered >= 100);
-    some.map_err(Error::unmet)?;
-    set(simulator, 0)?;
-    let all =
-        simulator.wait_until("all answers", TIMEOUT, |report| report.pings_answered == report.pings_sent);
-    all.map_err(Error::unmet)?;
-    Ok(simulator.report().map_err(Error::unmet)?.pings_sent)
+    simulator.ping_every(10, None)?;
+    simulator.wait_until("answers", TIMEOUT, |report| report.pings_answered >= 100)?;
+    simulator.ping_every(0, None)?;
+    simulator.wait_until("all answers", TIMEOUT, |report| report.pings_answered == report.pings_sent)?;
+    Ok(simulator.report()?.pings_sent)
 }
 
 pub(super) fn hang_up(simulator: &mut Simulator) -> Result<()> {
     let command = Command::HangUp { from: 0, sessions: None, by: HangUpMethod::Terminate };
-    simulator.request(&command).map_err(Error::unmet)?;
-    let ended = simulator.wait_until("the end of the session", TIMEOUT, |report| report.sessions_open == 0);
-    ended.map(drop).map_err(Error::unmet)
+    simulator.request(&command)?;
+    simulator.wait_until("the end of the session", TIMEOUT, |report| report.sessions_open == 0)?;
+    Ok(())
 }
 
 /// Checks that the record counts exactly `pings` pings in each direction.
@@ -135,8 +128,8 @@ fn records_match_traffic(program: &Path) -> Result<()> {
     let due = first_interim(&start["Acct-Session-Id"]).saturating_sub(BEFORE_INTERIM);
     std::thread::sleep(due.saturating_sub(began.elapsed()));
     fixture.expect(records(&radius, "Interim-Update").is_empty(), || radius.records())?;
-    fixture.node.daemon.terminate().map_err(Error::unmet)?;
-    fixture.node.daemon.start().map_err(Error::unmet)?;
+    fixture.node.daemon.terminate()?;
+    fixture.node.daemon.start()?;
     let interim = wait_for_record(&radius, "Interim-Update")?;
     expect_traffic(&fixture, &interim, pings)?;
     hang_up(&mut bob)?;
@@ -177,9 +170,9 @@ fn session_time_includes_downtime(program: &Path) -> Result<()> {
     })?;
     let mut fixture = RadiusFixture::open(program, &server(radius.port, radius.port, scripted::SECRET, ""))?;
     let (mut ada, _) = fixture.expect_up("ada")?;
-    fixture.node.daemon.kill().map_err(Error::unmet)?;
+    fixture.node.daemon.kill()?;
     std::thread::sleep(DOWNTIME);
-    fixture.node.daemon.start().map_err(Error::unmet)?;
+    fixture.node.daemon.start()?;
     hang_up(&mut ada)?;
     let reported = |status: u32, kind: u8| {
         let value = radius.requests().into_iter().find_map(|octets| {
@@ -207,8 +200,8 @@ fn stop_survives_server_outage_and_restart(program: &Path) -> Result<()> {
     radius.signal(Signal::SIGSTOP)?;
     let pings = ping(&mut bob)?;
     hang_up(&mut bob)?;
-    fixture.node.daemon.terminate().map_err(Error::unmet)?;
-    fixture.node.daemon.start().map_err(Error::unmet)?;
+    fixture.node.daemon.terminate()?;
+    fixture.node.daemon.start()?;
     fixture.expect(records(&radius, "Stop").is_empty(), || radius.records())?;
     radius.signal(Signal::SIGCONT)?;
     let stop = wait_for_record(&radius, "Stop")?;

@@ -49,21 +49,19 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
     let fixture =
         RadiusFixture::open_for_faults(program, "100.64.0.0/27", &server(radius.port, 0, SECRET, ""))?;
     let mut simulator = fixture.subscribers(ALL, "%", "secret", AllowedAuthMethods::Pap)?;
-    simulator.dial(FIRST, None).map_err(Error::unmet)?;
-    let up = simulator
-        .wait_until("the first subscribers", TIMEOUT, |report| report.sessions_open == u64::from(FIRST));
-    up.map_err(Error::unmet)?;
-    let sessions = simulator.sessions().map_err(Error::unmet)?;
+    simulator.dial(FIRST, None)?;
+    simulator
+        .wait_until("the first subscribers", TIMEOUT, |report| report.sessions_open == u64::from(FIRST))?;
+    let sessions = simulator.sessions()?;
     for address in sessions.iter().filter_map(|session| session.address).take(FORGOTTEN) {
         node_api::inject(&fixture.node.socket(), InjectedFault::ForgetAddress(address))
             .map_err(Error::unmet)?;
     }
-    simulator.dial(ALL - FIRST, None).map_err(Error::unmet)?;
-    let settled = simulator.wait_until("call setup to finish", TIMEOUT, |report| {
+    simulator.dial(ALL - FIRST, None)?;
+    simulator.wait_until("call setup to finish", TIMEOUT, |report| {
         report.sessions_asked >= u64::from(ALL) && report.sessions_pending == 0
-    });
-    settled.map_err(Error::unmet)?;
-    check_sessions(&fixture, &simulator.sessions().map_err(Error::unmet)?)
+    })?;
+    check_sessions(&fixture, &simulator.sessions()?)
 }
 
 /// Checks that there is at most one extra LCP negotiation per session that the table rejected, that

@@ -116,15 +116,14 @@ fn check_traffic(fixture: &RadiusFixture, lines: &mut Simulator, neighbour: &mut
     let allowed = || PINGS_AT_ONCE + PINGS_A_SECOND * (start.elapsed().as_secs() + 1);
     let all = lines.wait_until("more pings than the rate limit allows", PINGS_TIMEOUT, |report| {
         report.pings_sent > allowed() && report.pings_answered > 0
-    });
-    let (all, most) = (all.map_err(Error::unmet)?, allowed());
+    })?;
+    let most = allowed();
     fixture.expect(all.pings_answered <= most, || {
         format!("the rate limit allows at most {most} answers: {all:?}")
     })?;
     let other = neighbour.wait_until("more answers without a rate limit", PINGS_TIMEOUT, |report| {
         report.pings_answered > allowed()
-    });
-    let other = other.map_err(Error::unmet)?;
+    })?;
     for report in [&all, &other] {
         let disturbed = report.sessions_lost + report.sessions_renegotiated + report.tunnels_lost;
         fixture.expect(disturbed == 0, || format!("sessions were disturbed: {report:?}"))?;
@@ -147,12 +146,11 @@ fn connect_subscribers(fixture: &RadiusFixture, subscribers: u32) -> Result<Simu
         authentication: AllowedAuthMethods::Pap,
         ..LoadGeneratorConfig::default()
     };
-    let mut lines = Simulator::start_thread(&plan).map_err(Error::unmet)?;
-    lines.dial(subscribers, Some(1_000)).map_err(Error::unmet)?;
-    let up = lines.wait_until("all sessions are up", SETUP_TIMEOUT, |report| {
+    let mut lines = Simulator::start_thread(&plan)?;
+    lines.dial(subscribers, Some(1_000))?;
+    lines.wait_until("all sessions are up", SETUP_TIMEOUT, |report| {
         report.sessions_open == u64::from(subscribers)
-    });
-    up.map_err(Error::unmet)?;
+    })?;
     Ok(lines)
 }
 

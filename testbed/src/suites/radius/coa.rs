@@ -87,9 +87,9 @@ fn route_tags(program: &Path) -> Result<()> {
     };
     let _node = NodeUnderTest::start(program, &settings)?;
     let plan = LoadGeneratorConfig { target: l2tp, user: "ada".into(), ..LoadGeneratorConfig::default() };
-    let mut ada = Simulator::spawn_by(host.command(current_executable()), &plan).map_err(Error::unmet)?;
-    ada.dial(1, None).map_err(Error::unmet)?;
-    ada.wait_until("ada is online", TIMEOUT, |report| report.sessions_open == 1).map_err(Error::unmet)?;
+    let mut ada = Simulator::spawn_by(host.command(current_executable()), &plan)?;
+    ada.dial(1, None)?;
+    ada.wait_until("ada is online", TIMEOUT, |report| report.sessions_open == 1)?;
     for (tag, expected) in
         [("", "Received CoA-ACK"), (" tag 5", "Received CoA-ACK"), (" tag 7", "Unsupported-Attribute")]
     {

@@ -67,7 +67,7 @@ impl RadiusFixture {
         let settings = Settings { shards: 1, ..settings };
         let mut node = NodeUnderTest::with(program, &settings).map_err(|error| Error::io("node", error))?;
         prepare(&mut node.daemon);
-        node.daemon.start().map_err(Error::unmet)?;
+        node.daemon.start()?;
         Ok(Self { node })
     }
 
@@ -145,13 +145,12 @@ impl RadiusFixture {
 
 /// Dials the first idle subscriber, and returns its status when the call is up or has failed.
 pub(super) fn dial(simulator: &mut Simulator) -> Result<SessionReport> {
-    let before = simulator.report().map_err(Error::unmet)?.sessions_asked;
-    simulator.dial(1, None).map_err(Error::unmet)?;
-    let settled = simulator.wait_until("the end of the call's set-up", SETUP_TIMEOUT, |report| {
+    let before = simulator.report()?.sessions_asked;
+    simulator.dial(1, None)?;
+    simulator.wait_until("the end of the call's set-up", SETUP_TIMEOUT, |report| {
         report.sessions_asked > before && report.sessions_pending == 0
-    });
-    settled.map_err(Error::unmet)?;
-    let sessions = simulator.sessions().map_err(Error::unmet)?;
+    })?;
+    let sessions = simulator.sessions()?;
     let mut dialled = sessions.into_iter().rev();
     dialled
         .find(|session| session.state != SessionState::Idle)

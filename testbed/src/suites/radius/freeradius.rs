@@ -225,7 +225,7 @@ fn proxy_authentication(program: &Path) -> Result<()> {
             proxy: true,
             ..LoadGeneratorConfig::default()
         };
-        let mut simulator = Simulator::start_thread(&plan).map_err(Error::unmet)?;
+        let mut simulator = Simulator::start_thread(&plan)?;
         let session = dial(&mut simulator)?;
         let is_right = session.state == SessionState::Open && (session.lcp_requests > 0) == negotiates_itself;
         fixture.expect(is_right, || format!("{lac}: {session:?}"))?;

@@ -30,7 +30,6 @@ use holdfast_lab::namespace::Namespace;
 use holdfast_lab::topology::Veth;
 
 use super::Test;
-use crate::bench::ping_every;
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "freeradius: migrate LACs from l2tpns to Holdfast one at a time, and back",
@@ -132,7 +131,7 @@ fn move_lacs(topology: &MigrationTopology, new: &HoldfastLns) -> Result<()> {
 }
 
 fn expect_undisturbed(lac: &mut Simulator) -> Result<()> {
-    let report = lac.report().map_err(Error::unmet)?;
+    let report = lac.report()?;
     let state = (report.sessions_open, report.sessions_lost, report.tunnels_lost);
     expect_that(state == (SUBSCRIBERS_PER_LAC.into(), 0, 0), || {
         format!("the other LAC is unaffected: {report:?}")
@@ -141,20 +140,19 @@ fn expect_undisturbed(lac: &mut Simulator) -> Result<()> {
 
 /// Places one more call in the LAC's open tunnel, and expects it to be refused.
 fn expect_refused(lac: &mut Simulator) -> Result<()> {
-    lac.dial(1, None).map_err(Error::unmet)?;
-    let settled = lac.wait_until("the end of one more call", TIMEOUT, |report| {
+    lac.dial(1, None)?;
+    lac.wait_until("the end of one more call", TIMEOUT, |report| {
         report.sessions_asked > u64::from(SUBSCRIBERS_PER_LAC) && report.sessions_pending == 0
-    });
-    settled.map_err(Error::unmet)?;
-    let sessions = lac.sessions().map_err(Error::unmet)?;
+    })?;
+    let sessions = lac.sessions()?;
     let last = sessions.last();
     let is_refused = last.is_some_and(|last| last.state == SessionState::Failed);
     expect_that(is_refused, || format!("the call is refused: {sessions:?}"))
 }
 
 fn until_gone(lac: &mut Simulator) -> Result<()> {
-    let ended = lac.wait_until("the end of the LAC's sessions", TIMEOUT, |report| report.sessions_open == 0);
-    ended.map(drop).map_err(Error::unmet)
+    lac.wait_until("the end of the LAC's sessions", TIMEOUT, |report| report.sessions_open == 0)?;
+    Ok(())
 }
 
 /// The test's network namespaces, which are removed on drop.
@@ -215,16 +213,14 @@ impl MigrationTopology {
             host_name: name.into(),
             ..LoadGeneratorConfig::default()
         };
-        let mut lac = Simulator::start_thread_on(&plan, vec![socket]).map_err(Error::unmet)?;
+        let mut lac = Simulator::start_thread_on(&plan, vec![socket])?;
         // Start with one call: until the first tunnel is up, l2tpns treats a LAC's second SCCRQ as a
         // retransmission.
         for (lines, all) in [(1, 1), (SUBSCRIBERS_PER_LAC - 1, SUBSCRIBERS_PER_LAC)] {
-            lac.dial(lines, None).map_err(Error::unmet)?;
-            let up = lac
-                .wait_until("all lines of the LAC", TIMEOUT, |report| report.sessions_open == u64::from(all));
-            up.map_err(Error::unmet)?;
+            lac.dial(lines, None)?;
+            lac.wait_until("all lines of the LAC", TIMEOUT, |report| report.sessions_open == u64::from(all))?;
         }
-        let sessions = lac.sessions().map_err(Error::unmet)?;
+        let sessions = lac.sessions()?;
         sessions
             .iter()
             .take(SUBSCRIBERS_PER_LAC as usize)
@@ -253,14 +249,12 @@ impl MigrationTopology {
     /// address.
     fn expect_reached(&self, lac: &mut Simulator, lns: &Namespace) -> Result<()> {
         self.update_core_routes(lns)?;
-        let ping = |interval_ms| ping_every(interval_ms, Some(SERVER));
-        lac.request(&ping(100)).map_err(Error::unmet)?;
-        let answered = lac.wait_until("answers from the core", TIMEOUT, |report| {
+        lac.ping_every(100, Some(SERVER))?;
+        lac.wait_until("answers from the core", TIMEOUT, |report| {
             report.pings_answered >= 3 * u64::from(SUBSCRIBERS_PER_LAC)
-        });
-        answered.map_err(Error::unmet)?;
-        lac.request(&ping(0)).map_err(Error::unmet)?;
-        let sessions = lac.sessions().map_err(Error::unmet)?;
+        })?;
+        lac.ping_every(0, Some(SERVER))?;
+        let sessions = lac.sessions()?;
         let fixed = sessions.iter().find(|session| session.address == Some(FIXED));
         expect_that(fixed.is_some_and(|session| session.pings_answered > 0), || {
             format!("{FIXED} is reached from the core: {sessions:?}")
@@ -326,7 +320,7 @@ impl HoldfastLns {
         let path_of = |name: &str| dir.path().join(name).display().to_string();
         daemon.set_environment("HOLDFAST_NODE__DATA_DIR", &path_of("data"));
         daemon.set_environment("HOLDFAST_API__SOCKET", &path_of("holdfast.sock"));
-        daemon.start().map_err(Error::unmet)?;
+        daemon.start()?;
         Ok(Self { daemon, dir, program: program.to_owned() })
     }
 

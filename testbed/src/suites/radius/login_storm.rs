@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use holdfast_aaa::radius::Code;
-use holdfast_host::{Error, Result};
+use holdfast_host::Result;
 use holdfast_lab::load_generator::AllowedAuthMethods;
 
 use super::Test;
@@ -44,14 +44,14 @@ fn after_an_outage(program: &Path) -> Result<()> {
     let mut lines = fixture.subscribers(LINES, "line%", "secret", AllowedAuthMethods::Pap)?;
     let start = Instant::now();
     loop {
-        let report = lines.report().map_err(Error::unmet)?;
+        let report = lines.report()?;
         let up = u32::try_from(report.sessions_open).unwrap_or(0);
         if up == LINES {
             break;
         }
         fixture.expect(start.elapsed() < TIMEOUT, || format!("{up} of {LINES} lines are up: {report:?}"))?;
         let pending = u32::try_from(report.sessions_pending).unwrap_or(0);
-        lines.dial(LINES - up - pending.min(LINES - up), None).map_err(Error::unmet)?;
+        lines.dial(LINES - up - pending.min(LINES - up), None)?;
         std::thread::sleep(REDIAL);
     }
     let (answers, lost) = (answers.load(Ordering::Relaxed), fixture.counter("radius_server_lost_total")?);

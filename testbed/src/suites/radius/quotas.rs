@@ -3,14 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_host::Result;
 use holdfast_host::wait;
-use holdfast_host::{Error, Result};
 use holdfast_lab::freeradius::FreeRadius;
 
 use super::Test;
 use super::accounting::{PING_OCTETS, hang_up, octets_of, ping, wait_for_record};
 use super::fixture::RadiusFixture;
-use crate::bench::ping_every;
 
 pub(super) const TESTS: &[Test] = &[Test {
     name: "freeradius: a quota from sqlcounter ends the session, and the next login gets the rest",
@@ -40,9 +39,9 @@ fn prepaid_volume(program: &Path) -> Result<()> {
 
 fn use_up(fixture: &RadiusFixture, radius: &FreeRadius) -> Result<()> {
     let (mut line, _) = fixture.expect_up("q-small")?;
-    line.request(&ping_every(10, None)).map_err(Error::unmet)?;
+    line.ping_every(10, None)?;
     let stop = wait_for_record(radius, "Stop")?;
-    let delivered = 2 * PING_OCTETS * line.report().map_err(Error::unmet)?.pings_answered;
+    let delivered = 2 * PING_OCTETS * line.report()?.pings_answered;
     let billed = octets_of(&stop, "Input")? + octets_of(&stop, "Output")?;
     let is_right = stop["Acct-Terminate-Cause"] == "Session-Timeout" && billed >= delivered.max(SMALL);
     fixture.expect(is_right, || format!("the Stop bills {delivered} bytes: {stop:?}"))?;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use holdfast_aaa::radius::{Code, Packet};
 use holdfast_config::radius_attributes::dictionary::attribute;
-use holdfast_host::{Error, Result};
+use holdfast_host::Result;
 use holdfast_lab::load_generator::{AllowedAuthMethods, Command, HangUpMethod, SessionState};
 
 use super::Test;
@@ -49,8 +49,7 @@ fn redial(program: &Path) -> Result<()> {
     let fixture = RadiusFixture::open(program, &server(radius.port, radius.port, SECRET, ""))?;
     let (mut ada, first) = fixture.expect_up("ada")?;
     fixture.expect(first.state == SessionState::Open, || format!("{first:?}"))?;
-    ada.request(&Command::HangUp { from: 0, sessions: None, by: HangUpMethod::PowerLoss })
-        .map_err(Error::unmet)?;
+    ada.request(&Command::HangUp { from: 0, sessions: None, by: HangUpMethod::PowerLoss })?;
     let again = dial(&mut ada)?;
     fixture.expect(again.state == SessionState::Open, || format!("after the loss of power: {again:?}"))?;
     fixture.expect(fixture.counter("redials_settled_total")? == 1, || "it is counted".into())?;
@@ -58,7 +57,7 @@ fn redial(program: &Path) -> Result<()> {
     let duplicate = fixture.dial("ada", "secret", AllowedAuthMethods::Pap)?.1;
     let reason = duplicate.reason.clone().unwrap_or_default();
     fixture.expect(reason.contains("already logged in"), || format!("{duplicate:?}"))?;
-    let sessions = ada.sessions().map_err(Error::unmet)?;
+    let sessions = ada.sessions()?;
     fixture.expect(sessions[0].state == SessionState::Open, || {
         format!("the live session stays up: {sessions:?}")
     })

@@ -92,7 +92,7 @@ fn reject_after_accept(program: &Path) -> Result<()> {
     let radius = Server::start(script)?;
     let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     let (mut simulator, _) = fixture.expect_up("bob")?;
-    let checked = simulator.check(Duration::from_secs(10)).map_err(Error::unmet)?;
+    let checked = simulator.check(Duration::from_secs(10))?;
     fixture.expect(checked.sessions_silent() == 0, || "the session stays up".into())
 }
 
@@ -108,10 +108,10 @@ fn address_in_use(program: &Path) -> Result<()> {
     fixture.expect_refused("ada", "No address available")?;
     let (_second, session) = fixture.expect_up("bob")?;
     fixture.expect(session.address == Some(address), || format!("{session:?}"))?;
-    let ended = first.wait_until("the end of the stale session", Duration::from_secs(20), |report| {
+    first.wait_until("the end of the stale session", Duration::from_secs(20), |report| {
         report.sessions_open == 0
-    });
-    ended.map(drop).map_err(Error::unmet)
+    })?;
+    Ok(())
 }
 
 fn truncated(program: &Path) -> Result<()> {
@@ -235,15 +235,14 @@ fn killed_during_access_request(program: &Path) -> Result<()> {
     let radius = Server::start(script)?;
     let mut fixture = RadiusFixture::open(program, &server(radius.port, 0, SECRET, ""))?;
     let mut simulator = fixture.subscribers(1, "bob", "secret", AllowedAuthMethods::Pap)?;
-    simulator.dial(1, None).map_err(Error::unmet)?;
+    simulator.dial(1, None)?;
     wait::wait_until("an Access-Request", Duration::from_secs(60), || {
         Result::Ok(!radius.requests().is_empty())
     })?;
-    fixture.node.daemon.kill().map_err(Error::unmet)?;
+    fixture.node.daemon.kill()?;
     answers.store(true, Ordering::Relaxed);
-    fixture.node.daemon.start().map_err(Error::unmet)?;
-    let up = simulator.wait_until("the session", Duration::from_secs(60), |report| report.sessions_open == 1);
-    up.map_err(Error::unmet)?;
+    fixture.node.daemon.start()?;
+    simulator.wait_until("the session", Duration::from_secs(60), |report| report.sessions_open == 1)?;
     let status = fixture.status()?;
     let accepted = status.radius.first().map(|server| server.accepted);
     fixture.expect(accepted == Some(1), || format!("granted once: {accepted:?}"))?;

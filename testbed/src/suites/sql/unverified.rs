@@ -103,14 +103,14 @@ impl Lines {
             redial: true,
             ..LoadGeneratorConfig::default()
         };
-        let mut lac = Simulator::start_thread(&plan).map_err(Error::unmet)?;
-        lac.dial(count, Some(200)).map_err(Error::unmet)?;
+        let mut lac = Simulator::start_thread(&plan)?;
+        lac.dial(count, Some(200))?;
         isp.expect_count("radacct", count as usize)?;
         Ok(Self { lac, count })
     }
 
     fn restart_lac(&mut self) -> Result<()> {
-        self.lac.request(&Command::Vanish { tunnels: None }).map_err(Error::unmet)?;
+        self.lac.request(&Command::Vanish { tunnels: None })?;
         self.lac.dial(self.count, None).map_err(Error::unmet)
     }
 
@@ -172,8 +172,8 @@ fn late_stops(isp: &mut Isp) -> Result<()> {
     // FreeRADIUS rejects such a name without its database, which would end the outage state again and again.
     let (target, user) = (isp.nodes[0].daemon.address(), "with a space".into());
     let plan = LoadGeneratorConfig { target, user, redial: true, ..LoadGeneratorConfig::default() };
-    let mut faulty = Simulator::start_thread(&plan).map_err(Error::unmet)?;
-    faulty.dial(1, None).map_err(Error::unmet)?;
+    let mut faulty = Simulator::start_thread(&plan)?;
+    faulty.dial(1, None)?;
     lines.restart_lac()?;
     let before = lines.until_online()?;
     isp.database.start()?;

@@ -19,7 +19,6 @@ use holdfast_lab::load_generator::Command;
 use holdfast_lab::radclient;
 
 use super::{record_checks, subscriber_records, wait_until};
-use crate::bench::ping_every;
 use crate::chaos::scenarios::restart::{drain_node, undrain_node};
 use crate::chaos::scenarios::steps::{isolate, node_ids};
 
@@ -99,7 +98,7 @@ pub(crate) fn idle(fixture: &mut ChaosFixture) -> Result<()> {
     forward_only_through(fixture, victim, |bed| isolate(bed, victim))?;
     fixture.restore()?;
     expect_all_online(fixture)?;
-    fixture.simulator.request(&ping_every(0, None))?;
+    fixture.simulator.ping_every(0, None)?;
     fixture.bed.node(victim)?.kill()?;
     fixture.ordered_disconnects += u64::from(fixture.params.sessions);
     fixture.expect_new_calls()?;
