@@ -11,25 +11,14 @@ use md5::{Digest, Md5};
 
 use super::mppe_client::MppeClient;
 use crate::mschap;
+use crate::packet::{
+    CONFIGURE_ACK, CONFIGURE_NAK, CONFIGURE_REJECT, CONFIGURE_REQUEST, ECHO_REPLY, ECHO_REQUEST,
+    PROTOCOL_CCP as CCP, PROTOCOL_CHAP as CHAP, PROTOCOL_IPCP as IPCP, PROTOCOL_IPV6CP as IPV6CP,
+    PROTOCOL_LCP as LCP, PROTOCOL_MPPE as MPPE, PROTOCOL_PAP as PAP, PROTOCOL_REJECT, TERMINATE_ACK,
+    TERMINATE_REQUEST,
+};
 
-const CHAP: u16 = 0xc223;
-const CCP: u16 = 0x80fd;
-const MPPE: u16 = 0x00fd;
-const LCP: u16 = 0xc021;
-const PAP: u16 = 0xc023;
-const IPCP: u16 = 0x8021;
-const IPV6CP: u16 = 0x8057;
-
-const REQUEST: u8 = 1;
-const ACK: u8 = 2;
-const NAK: u8 = 3;
-const REJECT: u8 = 4;
-const TERMINATE: u8 = 5;
-const TERMINATE_ACK: u8 = 6;
-const PROTOCOL_REJECT: u8 = 8;
-const ECHO_REQUEST: u8 = 9;
-const ECHO_REPLY: u8 = 10;
-
+const PAP_ACK: u8 = 2;
 const RETRANSMIT_INTERVAL: Duration = Duration::from_secs(3);
 const TRIES: u32 = 10;
 
@@ -77,7 +66,7 @@ pub enum Event {
 }
 
 /// A subscriber's PPP client that behaves like pppd.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Client {
     /// The user name that it authenticates with.
     pub name: Vec<u8>,
@@ -119,31 +108,8 @@ pub struct Client {
 impl Client {
     /// Creates a client that has not dialled yet.
     pub fn new(name: &str, magic: u32) -> Self {
-        Self {
-            name: name.into(),
-            password: "pw",
-            magic,
-            is_full: false,
-            lcp: NegotiationState::default(),
-            ipcp: NegotiationState::default(),
-            ipv6cp: NegotiationState::default(),
-            ipv6cp_retry_at: None,
-            wants_ipv6: false,
-            method: Vec::new(),
-            mppe: None,
-            authenticated: false,
-            options: vec![ConfigOption::new(3, [0; 4])],
-            pending: PendingRequest::default(),
-            echo: 0,
-            gave_up: false,
-            ups: 0,
-            downs: 0,
-            lcp_requests: 0,
-            pap_requests: 0,
-            terminated: false,
-            out: Vec::new(),
-            events: Vec::new(),
-        }
+        let options = vec![ConfigOption::new(3, [0; 4])];
+        Self { name: name.into(), password: "pw", magic, options, ..Self::default() }
     }
 
     /// A client that exercises more of the negotiation, and never gives up. It also asks for compression and
@@ -209,14 +175,13 @@ impl Client {
     pub fn hang_up(&mut self, now: Duration) {
         self.take_down(DownReason::Wanted);
         self.terminated = true;
-        let frame = encode(LCP, TERMINATE, 77, &[]);
+        let frame = encode(LCP, TERMINATE_REQUEST, 77, &[]);
         self.send_until_answered(now, frame);
     }
 
     /// Renegotiates PPP within the same call.
     pub fn renegotiate(&mut self, now: Duration) {
         if self.is_up() {
-            self.take_down(DownReason::Wanted);
             self.dial(now);
         }
     }
@@ -232,8 +197,7 @@ impl Client {
     pub fn send_echo(&mut self) {
         if self.is_up() {
             self.echo = self.echo.wrapping_add(1);
-            let frame = encode(LCP, ECHO_REQUEST, self.echo, &self.magic.to_be_bytes());
-            self.out.push(frame);
+            self.send_once(LCP, ECHO_REQUEST, self.echo, &self.magic.to_be_bytes());
         }
     }
 
@@ -246,7 +210,7 @@ impl Client {
     }
 
     fn send_request(&mut self, now: Duration, protocol: u16, id: u8, data: &[u8]) {
-        let frame = encode(protocol, REQUEST, id, data);
+        let frame = encode(protocol, CONFIGURE_REQUEST, id, data);
         self.send_until_answered(now, frame);
     }
 
@@ -314,7 +278,10 @@ impl Client {
         match frame.protocol {
             LCP => self.handle_lcp(now, &packet),
             // Ignore an Ack from before a renegotiation.
-            PAP if self.lcp.is_open() && packet.code == ACK && (self.is_full || packet.id == self.lcp.id) => {
+            PAP if self.lcp.is_open()
+                && packet.code == PAP_ACK
+                && (self.is_full || packet.id == self.lcp.id) =>
+            {
                 self.enter_network(now)
             }
             CHAP if self.lcp.is_open() && (self.is_full || !self.authenticated) => {
@@ -378,8 +345,8 @@ impl Client {
 
     fn handle_lcp(&mut self, now: Duration, packet: &Packet<'_>) {
         match packet.code {
-            REQUEST if self.terminated => {}
-            REQUEST => {
+            CONFIGURE_REQUEST if self.terminated => {}
+            CONFIGURE_REQUEST => {
                 if self.lcp.is_open() {
                     self.take_down(DownReason::Renegotiated);
                     self.dial(now);
@@ -389,15 +356,15 @@ impl Client {
                 let method = options.iter().find(|option| option.kind == 3);
                 self.method = method.map_or(Vec::new(), |option| option.value.clone());
                 self.lcp.acking = true;
-                self.send_once(LCP, ACK, packet.id, packet.data);
+                self.send_once(LCP, CONFIGURE_ACK, packet.id, packet.data);
                 self.check_lcp_open(now);
             }
-            ACK if packet.id == self.lcp.id && !self.lcp.acked => {
+            CONFIGURE_ACK if packet.id == self.lcp.id && !self.lcp.acked => {
                 self.lcp.acked = true;
                 self.pending.again_at = None;
                 self.check_lcp_open(now);
             }
-            TERMINATE => {
+            TERMINATE_REQUEST => {
                 self.take_down(DownReason::Terminated);
                 self.terminated = true;
                 self.pending.again_at = None;
@@ -457,20 +424,22 @@ impl Client {
 
     fn send_ipv6cp_request(&mut self, now: Duration) {
         let interface_id = [&[1, 10, 2, 0, 0, 0][..], &self.magic.to_be_bytes()].concat();
-        self.send_once(IPV6CP, REQUEST, self.ipv6cp.id, &interface_id);
+        self.send_once(IPV6CP, CONFIGURE_REQUEST, self.ipv6cp.id, &interface_id);
         self.ipv6cp_retry_at = self.is_full.then_some(now + RETRANSMIT_INTERVAL);
     }
 
     fn handle_ipv6cp(&mut self, now: Duration, packet: &Packet<'_>) {
         match packet.code {
-            REQUEST => {
+            CONFIGURE_REQUEST => {
                 if self.is_full && self.ipv6cp.is_open() {
                     self.ask_ipv6cp(now);
                 }
                 self.ipv6cp.acking = true;
-                self.send_once(IPV6CP, ACK, packet.id, packet.data);
+                self.send_once(IPV6CP, CONFIGURE_ACK, packet.id, packet.data);
             }
-            ACK if packet.id == self.ipv6cp.id => (self.ipv6cp.acked, self.ipv6cp_retry_at) = (true, None),
+            CONFIGURE_ACK if packet.id == self.ipv6cp.id => {
+                (self.ipv6cp.acked, self.ipv6cp_retry_at) = (true, None)
+            }
             _ => {}
         }
     }
@@ -483,23 +452,23 @@ impl Client {
 
     fn handle_ipcp(&mut self, now: Duration, packet: &Packet<'_>) {
         match packet.code {
-            REQUEST => {
+            CONFIGURE_REQUEST => {
                 if self.ipcp.is_open() {
                     self.take_down(DownReason::Renegotiated);
                     self.send_ipcp_request(now);
                 }
                 self.ipcp.acking = true;
-                self.send_once(IPCP, ACK, packet.id, packet.data);
+                self.send_once(IPCP, CONFIGURE_ACK, packet.id, packet.data);
                 self.check_ipcp_open(now);
             }
-            ACK if packet.id == self.ipcp.id && !self.ipcp.acked => {
+            CONFIGURE_ACK if packet.id == self.ipcp.id && !self.ipcp.acked => {
                 self.ipcp.acked = true;
                 self.pending.again_at = None;
                 self.check_ipcp_open(now);
             }
-            NAK | REJECT if packet.id == self.ipcp.id && !self.ipcp.acked => {
+            CONFIGURE_NAK | CONFIGURE_REJECT if packet.id == self.ipcp.id && !self.ipcp.acked => {
                 for answer in parse_options(packet.data).unwrap_or_default() {
-                    if packet.code == REJECT && self.is_full {
+                    if packet.code == CONFIGURE_REJECT && self.is_full {
                         self.options.retain(|own| own.kind != answer.kind);
                     } else if let Some(own) = self.options.iter_mut().find(|own| own.kind == answer.kind) {
                         *own = answer;
