@@ -72,12 +72,13 @@ impl CommandStreams {
         let line: Vec<u8> = self.buffer.drain(..=end).collect();
         Some(String::from_utf8_lossy(&line[..end]).into_owned())
     }
+}
 
-    fn write_line(&mut self, line: &OutputLine) -> io::Result<()> {
-        let mut text = serde_json::to_vec(line).expect("serializable");
-        text.push(b'\n');
-        self.output.write_all(&text)
-    }
+/// Writes `value` as one line of JSON.
+pub(super) fn write_line(output: &mut File, value: &impl serde::Serialize) -> io::Result<()> {
+    let mut text = serde_json::to_vec(value).expect("serializable");
+    text.push(b'\n');
+    output.write_all(&text)
 }
 
 /// Fires after a protocol event has occurred a given number of times, and optionally kills a process.
@@ -124,12 +125,11 @@ impl FleetIoDriver {
         sockets: Vec<UdpSocket>,
     ) -> io::Result<Self> {
         let sources = sockets.iter().map(UdpSocket::local_addr).collect::<io::Result<Vec<_>>>()?;
-        port.write_line(&OutputLine::Event(Event::Ready { sources }))?;
+        write_line(&mut port.output, &OutputLine::Event(Event::Ready { sources }))?;
+        let latency = Duration::from_millis(plan.round_trip_ms) / 2;
         Ok(Self {
-            inbound: ImpairedLink::new(plan.impairment, plan.seed.wrapping_add(1))
-                .with_latency(Duration::from_millis(plan.round_trip_ms) / 2),
-            outbound: ImpairedLink::new(plan.impairment, plan.seed.wrapping_add(2))
-                .with_latency(Duration::from_millis(plan.round_trip_ms) / 2),
+            inbound: ImpairedLink::new(plan.impairment, plan.seed.wrapping_add(1)).with_latency(latency),
+            outbound: ImpairedLink::new(plan.impairment, plan.seed.wrapping_add(2)).with_latency(latency),
             fleet: LacFleet::new(plan),
             sockets,
             origin: Instant::now(),
@@ -179,7 +179,7 @@ impl FleetIoDriver {
         }
         self.fire_triggers()?;
         while let Some(event) = self.fleet.poll_event() {
-            self.port.write_line(&OutputLine::Event(event))?;
+            write_line(&mut self.port.output, &OutputLine::Event(event))?;
         }
         Ok(())
     }
@@ -203,7 +203,10 @@ impl FleetIoDriver {
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
             let at_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-            self.port.write_line(&OutputLine::Event(Event::Triggered { moment: trigger.moment, at_ms }))?;
+            write_line(
+                &mut self.port.output,
+                &OutputLine::Event(Event::Triggered { moment: trigger.moment, at_ms }),
+            )?;
         }
         Ok(())
     }
@@ -268,7 +271,7 @@ impl FleetIoDriver {
                 Err(error) => CommandReply::Error { text: format!("{error} in {line}") },
             };
             self.flush_outputs()?;
-            self.port.write_line(&OutputLine::Answer(answer))?;
+            write_line(&mut self.port.output, &OutputLine::Answer(answer))?;
         }
         Ok(())
     }
@@ -311,9 +314,7 @@ impl FleetIoDriver {
             Command::InjectGarbage { count, seed } => self.inject_garbage(count, seed),
             Command::ResetMeasurements => fleet.reset_measurements(),
             Command::Report => return CommandReply::Report(Box::new(self.report(now))),
-            Command::Sessions => {
-                return CommandReply::Sessions { sessions: fleet.sessions(now) };
-            }
+            Command::Sessions => return CommandReply::Sessions { sessions: fleet.sessions(now) },
             Command::Quit => self.quit = true,
         }
         CommandReply::Done

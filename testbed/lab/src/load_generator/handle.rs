@@ -12,7 +12,7 @@ use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use super::driver::{CommandStreams, FleetIoDriver};
+use super::driver::{CommandStreams, FleetIoDriver, write_line};
 use super::json_messages::{
     Command, CommandReply, Event, LivenessResult, OutputLine, ProtocolMilestone, SessionReport,
     SimulatorReport,
@@ -109,18 +109,14 @@ impl Simulator {
             }
         })?;
         let mut simulator = Self { child, commands, lines, events: VecDeque::new() };
-        let mut text = serde_json::to_vec(plan).expect("serializable");
-        text.push(b'\n');
-        simulator.commands.write_all(&text)?;
+        write_line(&mut simulator.commands, plan)?;
         simulator.wait_event(ANSWER_TIMEOUT, |event| matches!(event, Event::Ready { .. }))?;
         Ok(simulator)
     }
 
     /// Sends a command and waits for its reply.
     pub fn request(&mut self, command: &Command) -> Result<CommandReply, Error> {
-        let mut text = serde_json::to_vec(command).expect("serializable");
-        text.push(b'\n');
-        self.commands.write_all(&text)?;
+        write_line(&mut self.commands, command)?;
         loop {
             match self.lines.recv_timeout(ANSWER_TIMEOUT) {
                 Ok(OutputLine::Answer(CommandReply::Error { text })) => return Err(Error::Refused(text)),

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use holdfast_ppp_client::packet;
 use holdfast_protocol::avp::Context;
 use holdfast_protocol::header::{ControlHeader, DataHeader, Packet, decode};
 use holdfast_protocol::iana::framing;
@@ -157,8 +158,7 @@ impl TinyLns {
     }
 
     fn send_ppp(&mut self, tunnel: TunnelId, session: SessionId, protocol: u16, information: &[u8]) {
-        let frame = [&[0xff, 0x03], &protocol.to_be_bytes()[..], information].concat();
-        self.send_frame(tunnel, session, &frame);
+        self.send_frame(tunnel, session, &packet::frame(protocol, information));
     }
 
     fn send_frame(&mut self, tunnel: TunnelId, session: SessionId, frame: &[u8]) {
@@ -168,17 +168,8 @@ impl TinyLns {
         let Some(&Session { theirs, .. }) = peer.sessions.get(&session) else {
             return;
         };
-        let header = DataHeader {
-            tunnel: peer.tunnel,
-            session: theirs,
-            with_length: true,
-            ns: None,
-            offset: None,
-            priority: false,
-        };
-        let mut octets = vec![0; header.len() + frame.len()];
-        let start = header.write(frame.len(), &mut octets).expect("the header fits");
-        octets[start..].copy_from_slice(frame);
+        let header = DataHeader { with_length: true, ..DataHeader::short(peer.tunnel, theirs) };
+        let octets = header.message(frame).expect("the header fits");
         self.outbox.push((peer.remote, octets));
     }
 

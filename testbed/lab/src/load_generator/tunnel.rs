@@ -10,7 +10,8 @@ use std::time::Duration;
 use holdfast_protocol::avp::{Context, ResultCode};
 use holdfast_protocol::challenge;
 use holdfast_protocol::header::ControlPacket;
-use holdfast_protocol::iana::{MessageType, bearer, framing, stop_result};
+use holdfast_protocol::iana::stop_result::{NOT_AUTHORIZED, STATE_MACHINE_ERROR};
+use holdfast_protocol::iana::{MessageType, bearer, framing};
 use holdfast_protocol::message::{Cdn, Iccn, Icrp, Icrq, Message, Ocrp, Scccn, Sccrp, Sccrq, StopCcn};
 use holdfast_protocol::{Secret, SessionId, TunnelId};
 
@@ -185,10 +186,11 @@ impl Tunnel {
         self.calls.get(&session).copied()
     }
 
-    /// Removes all calls and returns their subscribers.
+    /// Removes all calls, including those that wait for the tunnel, and returns their subscribers.
     pub(crate) fn take_calls(&mut self) -> Vec<u32> {
         let mut subscribers: Vec<u32> = self.calls.drain().map(|(_, subscriber)| subscriber).collect();
         subscribers.sort_unstable();
+        subscribers.append(&mut self.waiting);
         subscribers
     }
 
@@ -276,11 +278,14 @@ impl Tunnel {
         }
     }
 
-    pub(super) fn poll_timeout(&self) -> Option<Duration> {
+    fn next_hello(&self) -> Option<Duration> {
         let wants_hello =
             self.state == State::Established && !self.hello_interval.is_zero() && !self.hello_pending;
-        let hello = wants_hello.then(|| self.last_received + self.hello_interval);
-        [self.channel.poll_timeout(), hello].into_iter().flatten().min()
+        wants_hello.then(|| self.last_received + self.hello_interval)
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
+        [self.channel.poll_timeout(), self.next_hello()].into_iter().flatten().min()
     }
 
     pub(super) fn handle_timeout(&mut self, now: Duration, events: &mut Vec<TunnelEvent>) {
@@ -291,12 +296,7 @@ impl Tunnel {
                 State::Closing => TunnelEvent::Closed,
                 _ => TunnelEvent::Down { reason: UNANSWERED.into(), stuck: true },
             });
-            return;
-        }
-        let hello_due = self.state == State::Established
-            && !self.hello_interval.is_zero()
-            && now >= self.last_received + self.hello_interval;
-        if hello_due && !self.hello_pending {
+        } else if self.next_hello().is_some_and(|due| now >= due) {
             self.hello();
         }
     }
@@ -319,7 +319,9 @@ impl Tunnel {
         let context = Context { secret: traits.secret.as_ref(), permissive: false };
         let message = match Message::decode(&incoming.body, &context) {
             Ok(message) => message,
-            Err(fault) => return self.fail_protocol(format!("malformed message: {fault}"), events),
+            Err(fault) => {
+                return self.fail(STATE_MACHINE_ERROR, format!("malformed message: {fault}"), events);
+            }
         };
         match (self.state, message) {
             (State::WaitReply, Message::Sccrp(sccrp)) => self.handle_sccrp(traits, &sccrp, events),
@@ -348,7 +350,7 @@ impl Tunnel {
             // Late answers to a tunnel that is going down or has gone.
             (State::Closing | State::Idle, _) => {}
             (State::WaitReply | State::Established, message) => {
-                self.fail_protocol(format!("unexpected {:?}", message.message_type()), events);
+                self.fail(STATE_MACHINE_ERROR, format!("unexpected {:?}", message.message_type()), events);
             }
         }
     }
@@ -359,13 +361,13 @@ impl Tunnel {
         if let Some(secret) = traits.secret.as_ref().filter(|_| traits.challenges()) {
             let expected = challenge::response(MessageType::Sccrp, secret, &self.challenge);
             if sccrp.response != Some(expected) {
-                return self.fail_authentication("LNS does not know the secret".into(), events);
+                return self.fail(NOT_AUTHORIZED, "LNS does not know the secret".into(), events);
             }
         }
         let response = match (&sccrp.challenge, &traits.secret) {
             (None, _) => None,
             (Some(nonce), Some(secret)) => Some(challenge::response(MessageType::Scccn, secret, nonce)),
-            (Some(_), None) => return self.fail_authentication("LNS wants a secret".into(), events),
+            (Some(_), None) => return self.fail(NOT_AUTHORIZED, "LNS wants a secret".into(), events),
         };
         self.send(&Message::Scccn(Scccn { response }), None, MessageTag::Plain);
         self.state = State::Established;
@@ -373,15 +375,9 @@ impl Tunnel {
         events.push(TunnelEvent::Up);
     }
 
-    /// Closes the tunnel because tunnel authentication failed.
-    fn fail_authentication(&mut self, reason: String, events: &mut Vec<TunnelEvent>) {
-        self.close(stop_result::NOT_AUTHORIZED);
-        events.push(TunnelEvent::Down { reason, stuck: false });
-    }
-
-    /// Closes the tunnel because the LNS violated the protocol.
-    fn fail_protocol(&mut self, reason: String, events: &mut Vec<TunnelEvent>) {
-        self.close(stop_result::STATE_MACHINE_ERROR);
+    /// Closes the tunnel because tunnel authentication failed or the LNS violated the protocol.
+    fn fail(&mut self, result: u16, reason: String, events: &mut Vec<TunnelEvent>) {
+        self.close(result);
         events.push(TunnelEvent::Down { reason, stuck: false });
     }
 

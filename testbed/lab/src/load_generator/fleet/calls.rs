@@ -132,11 +132,7 @@ impl LacFleet {
         } else {
             self.counts.tunnels_failed += 1;
         }
-        let mut affected = tunnel.take_calls();
-        affected.append(&mut tunnel.waiting);
-        for subscriber in affected {
-            self.call_ended(now, subscriber, Some(reason.to_owned()));
-        }
+        self.drop_calls(now, index, Some(reason));
     }
 
     /// Reopens the tunnel if a subscriber dialled while it was closing.
@@ -151,14 +147,14 @@ impl LacFleet {
         match tag {
             MessageTag::Connect => self.count_milestone(index, ProtocolMilestone::CallConnected),
             MessageTag::Clear => self.count_milestone(index, ProtocolMilestone::CallCleared),
-            MessageTag::Hello | MessageTag::Call(_) | MessageTag::Plain => {}
-        }
-        if tag == MessageTag::Hello {
-            self.count_milestone(index, ProtocolMilestone::HelloAcknowledged);
-            self.note_hello_answered(index);
-            if let Some(mark) = &mut self.mark {
-                mark.note_hello_answered(index, now);
+            MessageTag::Hello => {
+                self.count_milestone(index, ProtocolMilestone::HelloAcknowledged);
+                self.note_hello_answered(index);
+                if let Some(mark) = &mut self.mark {
+                    mark.note_hello_answered(index, now);
+                }
             }
+            MessageTag::Call(_) | MessageTag::Plain => {}
         }
     }
 

@@ -204,7 +204,7 @@ impl LacFleet {
             }
             self.counts.tunnels_open -= u64::from(tunnel.state == State::Established);
             tunnel.close(stop_result::GENERAL_REQUEST);
-            self.drop_calls(now, index);
+            self.drop_calls(now, index, None);
             self.flush_tunnel(now, index);
         }
     }
@@ -214,7 +214,7 @@ impl LacFleet {
         let count = tunnels.unwrap_or(u32::MAX).min(self.tunnels.len() as u32);
         for index in 0..count {
             self.counts.tunnels_open -= u64::from(self.is_tunnel_up(index));
-            self.drop_calls(now, index);
+            self.drop_calls(now, index, None);
             self.forget_tunnel_id(index);
             let tunnel = &mut self.tunnels[index as usize];
             self.counts.retransmitted += tunnel.retransmitted();
@@ -222,13 +222,10 @@ impl LacFleet {
         }
     }
 
-    /// Ends all calls of a tunnel as intentional hang-ups, without sending CDNs.
-    fn drop_calls(&mut self, now: Duration, index: u32) {
-        let tunnel = &mut self.tunnels[index as usize];
-        let mut affected = tunnel.take_calls();
-        affected.append(&mut tunnel.waiting);
-        for subscriber in affected {
-            self.call_ended(now, subscriber, None);
+    /// Ends all calls of a tunnel without sending CDNs. A `reason` of `None` means intentional hang-ups.
+    pub(super) fn drop_calls(&mut self, now: Duration, index: u32, reason: Option<&str>) {
+        for subscriber in self.tunnels[index as usize].take_calls() {
+            self.call_ended(now, subscriber, reason.map(str::to_owned));
         }
     }
 

@@ -252,13 +252,9 @@ impl Client {
         }
         self.deadline = None;
         match self.phase {
-            Phase::Quiet => {
-                self.phase = Phase::Establish;
-                self.send_lcp_request(ctx);
-                None
-            }
             Phase::Establish if self.lcp.tries >= MAX_TRIES => self.fail("LCP unanswered"),
-            Phase::Establish => {
+            Phase::Quiet | Phase::Establish => {
+                self.phase = Phase::Establish;
                 self.send_lcp_request(ctx);
                 None
             }
@@ -306,9 +302,13 @@ impl Client {
     }
 
     fn fail(&mut self, why: impl Into<String>) -> Option<Event> {
+        self.end(Event::Failed(why.into()))
+    }
+
+    fn end(&mut self, event: Event) -> Option<Event> {
         self.phase = Phase::Ended;
         self.deadline = None;
-        Some(Event::Failed(why.into()))
+        Some(event)
     }
 
     fn is_lcp_open(&self) -> bool {

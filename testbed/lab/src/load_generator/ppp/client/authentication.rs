@@ -58,19 +58,12 @@ impl AllowedAuthMethods {
     /// Returns the method that the server's option requests, or else the option value to suggest in a
     /// Configure-Nak.
     pub(crate) fn negotiate_method(self, requested: &[u8]) -> Result<NegotiatedAuthMethod, &'static [u8]> {
-        let (method, wanted) = match requested {
-            PAP_VALUE => (Some(NegotiatedAuthMethod::Pap), PAP_VALUE),
-            CHAP_VALUE => (Some(NegotiatedAuthMethod::ChapMd5), CHAP_VALUE),
-            MS_CHAP_VALUE => (Some(NegotiatedAuthMethod::MsChapV2), MS_CHAP_VALUE),
-            _ => (None, CHAP_VALUE),
+        let wanted = match (self, requested) {
+            (Self::Pap, _) | (Self::Any, PAP_VALUE) => NegotiatedAuthMethod::Pap,
+            (Self::MsChapV2, _) | (Self::Any, MS_CHAP_VALUE) => NegotiatedAuthMethod::MsChapV2,
+            (Self::Chap | Self::Any, _) => NegotiatedAuthMethod::ChapMd5,
         };
-        let wanted = match self {
-            Self::Any => wanted,
-            Self::Pap => PAP_VALUE,
-            Self::Chap => CHAP_VALUE,
-            Self::MsChapV2 => MS_CHAP_VALUE,
-        };
-        method.filter(|_| requested == wanted).ok_or(wanted)
+        if requested == wanted.option() { Ok(wanted) } else { Err(wanted.option()) }
     }
 }
 

@@ -28,15 +28,9 @@ impl Client {
             packet::CONFIGURE_NAK | packet::CONFIGURE_REJECT => self.handle_lcp_refused(ctx, packet),
             packet::TERMINATE_REQUEST => {
                 ctx.send(packet::PROTOCOL_LCP, packet::TERMINATE_ACK, packet.id, packet.data);
-                self.phase = Phase::Ended;
-                self.deadline = None;
-                Some(Event::Terminated)
+                self.end(Event::Terminated)
             }
-            packet::TERMINATE_ACK if self.phase == Phase::Terminating => {
-                self.phase = Phase::Ended;
-                self.deadline = None;
-                Some(Event::Finished)
-            }
+            packet::TERMINATE_ACK if self.phase == Phase::Terminating => self.end(Event::Finished),
             packet::ECHO_REQUEST if self.is_lcp_open() => {
                 let mut data = self.sent_magic().to_be_bytes().to_vec();
                 data.extend_from_slice(packet.data.get(4..).unwrap_or_default());
