@@ -197,21 +197,15 @@ impl Subscriber {
     }
 
     /// Ends the call and adds its ping statistics to the totals.
-    pub(super) fn end_call(
-        &mut self,
-        state: SessionState,
-        reason: Option<String>,
-        now: Duration,
-    ) -> Option<Call> {
+    pub(super) fn end_call(&mut self, state: SessionState, reason: Option<String>, now: Duration) {
         self.state = state;
         self.reason = reason;
         self.address = None;
-        let call = self.call.take()?;
+        let Some(call) = self.call.take() else { return };
         self.renegotiated = call.renegotiated;
         self.past.sent += call.ping.sent;
         self.past.answered += call.ping.answered;
         self.past.longest_gap = self.past.longest_gap.max(call.ping.gap(now));
-        Some(call)
     }
 
     /// Returns the pings sent, the pings answered and the longest gap, including the current call.

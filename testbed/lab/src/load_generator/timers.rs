@@ -49,11 +49,7 @@ impl Timers {
 impl ArmedTimer {
     /// Returns whether the entry that expired at `due` is the valid one, and disarms the timer if so.
     pub(super) fn take(&mut self, due: Duration) -> bool {
-        let counts = self.0 == Some(due);
-        if counts {
-            self.0 = None;
-        }
-        counts
+        self.0.take_if(|armed| *armed == due).is_some()
     }
 }
 

@@ -39,16 +39,10 @@ impl LivenessCheck {
     }
 
     fn is_complete(&self) -> bool {
-        let LivenessResult {
-            tunnels_asked,
-            tunnels_answered,
-            sessions_asked,
-            echoes_answered,
-            pings_answered,
-        } = self.result;
-        tunnels_answered == tunnels_asked
-            && echoes_answered == sessions_asked
-            && pings_answered == sessions_asked
+        let result = &self.result;
+        result.tunnels_answered == result.tunnels_asked
+            && result.echoes_answered == result.sessions_asked
+            && result.pings_answered == result.sessions_asked
     }
 }
 
