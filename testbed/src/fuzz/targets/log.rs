@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use holdfast_cluster::Table;
 use holdfast_cluster::log::{Disk, DiskFile, DiskLog, DiskLogOptions, LogStore, SnapshotMeta};
@@ -32,7 +32,7 @@ pub(super) fn run(edits: &[u8]) {
     let mut files = UNDAMAGED.get_or_init(undamaged).clone();
     let mut forged = false;
     for edit in edits.as_chunks::<6>().0 {
-        forged |= apply(&mut files, edit);
+        forged |= apply(&mut files, *edit);
     }
     let Ok(log) = open(MemoryDisk::with(files)) else {
         return;
@@ -55,10 +55,7 @@ pub(super) fn run(edits: &[u8]) {
 }
 
 /// Applies one edit. Returns whether it recomputed checksums, which accidental damage never does.
-fn apply(files: &mut Files, edit: &[u8]) -> bool {
-    let [file, what, high, low, value, length] = *edit else {
-        return false;
-    };
+fn apply(files: &mut Files, [file, what, high, low, value, length]: [u8; 6]) -> bool {
     let index = usize::from(file) % files.len();
     let Some((path, octets)) = files.iter_mut().nth(index) else {
         return false;
@@ -143,6 +140,10 @@ struct MemoryDisk(Arc<Mutex<BTreeMap<PathBuf, MemoryFile>>>);
 #[derive(Clone, Debug, Default)]
 struct MemoryFile(Arc<Mutex<Vec<u8>>>);
 
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no panic while locked")
+}
+
 impl MemoryDisk {
     fn with(files: Files) -> Self {
         let files = files.into_iter().map(|(path, octets)| (path, MemoryFile(Arc::new(Mutex::new(octets)))));
@@ -150,43 +151,34 @@ impl MemoryDisk {
     }
 
     fn files(&self) -> Files {
-        let files = self.0.lock().expect("no panic while locked");
-        files
-            .iter()
-            .map(|(path, file)| (path.clone(), file.0.lock().expect("no panic while locked").clone()))
-            .collect()
+        lock(&self.0).iter().map(|(path, file)| (path.clone(), lock(&file.0).clone())).collect()
     }
 }
 
 impl Disk for MemoryDisk {
     fn create(&self, path: &Path, octets: u64) -> io::Result<Box<dyn DiskFile>> {
         let file = MemoryFile(Arc::new(Mutex::new(vec![0; octets as usize])));
-        self.0.lock().expect("no panic while locked").insert(path.to_owned(), file.clone());
+        lock(&self.0).insert(path.to_owned(), file.clone());
         Ok(Box::new(file))
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        let files = self.0.lock().expect("no panic while locked");
-        files
-            .get(path)
-            .map(|file| Box::new(file.clone()) as Box<dyn DiskFile>)
-            .ok_or(ErrorKind::NotFound.into())
+        Ok(Box::new(lock(&self.0).get(path).ok_or(ErrorKind::NotFound)?.clone()))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let mut files = self.0.lock().expect("no panic while locked");
+        let mut files = lock(&self.0);
         let file = files.remove(from).ok_or(ErrorKind::NotFound)?;
         files.insert(to.to_owned(), file);
         Ok(())
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let removed = self.0.lock().expect("no panic while locked").remove(path);
-        removed.map(drop).ok_or(ErrorKind::NotFound.into())
+        lock(&self.0).remove(path).map(drop).ok_or(ErrorKind::NotFound.into())
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let files = self.0.lock().expect("no panic while locked");
+        let files = lock(&self.0);
         let inside = files.keys().filter(|path| path.parent() == Some(dir));
         Ok(inside.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect())
     }
@@ -198,7 +190,7 @@ impl Disk for MemoryDisk {
 
 impl DiskFile for MemoryFile {
     fn read_at(&self, octets: &mut [u8], offset: u64) -> io::Result<()> {
-        let content = self.0.lock().expect("no panic while locked");
+        let content = lock(&self.0);
         let start = offset as usize;
         let found = content.get(start..start + octets.len()).ok_or(ErrorKind::UnexpectedEof)?;
         octets.copy_from_slice(found);
@@ -206,7 +198,7 @@ impl DiskFile for MemoryFile {
     }
 
     fn write_at(&self, octets: &[u8], offset: u64) -> io::Result<()> {
-        let mut content = self.0.lock().expect("no panic while locked");
+        let mut content = lock(&self.0);
         let end = offset as usize + octets.len();
         let length = content.len().max(end);
         content.resize(length, 0);
@@ -219,11 +211,11 @@ impl DiskFile for MemoryFile {
     }
 
     fn size(&self) -> io::Result<u64> {
-        Ok(self.0.lock().expect("no panic while locked").len() as u64)
+        Ok(lock(&self.0).len() as u64)
     }
 
     fn allocate(&self, octets: u64) -> io::Result<()> {
-        let mut content = self.0.lock().expect("no panic while locked");
+        let mut content = lock(&self.0);
         let length = content.len().max(octets as usize);
         content.resize(length, 0);
         Ok(())

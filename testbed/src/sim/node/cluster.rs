@@ -148,9 +148,10 @@ impl RelayBudget {
 impl Process {
     /// Processes a message from another node.
     pub(crate) fn on_wire(&mut self, from: u64, wire: NodeMessage) {
+        let node = NodeId::new(from);
         if wire.is_stream() {
             self.note_stream(from);
-            self.raft_copies.note_frame(self.now, NodeId::new(from));
+            self.raft_copies.note_frame(self.now, node);
         }
         let started = StreamPauseTracker::new(self.started);
         let pauses = self.pauses.entry(from).or_insert(started);
@@ -158,12 +159,8 @@ impl Process {
             pauses.note_frame(self.now);
         }
         match wire {
-            NodeMessage::Probe(_) | NodeMessage::RaftCopy(_) => {
-                self.heartbeats.record_udp(self.now, NodeId::new(from))
-            }
-            NodeMessage::StreamProbe(_) | NodeMessage::Beat => {
-                self.heartbeats.record_tcp(self.now, NodeId::new(from))
-            }
+            NodeMessage::Probe(_) | NodeMessage::RaftCopy(_) => self.heartbeats.record_udp(self.now, node),
+            NodeMessage::StreamProbe(_) | NodeMessage::Beat => self.heartbeats.record_tcp(self.now, node),
             _ => {}
         }
         match wire {
@@ -172,26 +169,24 @@ impl Process {
                 return self.runtime.shared.metrics.count(Counter::SetupStale);
             }
             NodeMessage::Raft(octets) => self.inbox.push_back(TableThreadInput::Message(octets)),
-            NodeMessage::RaftCopy(_) if !self.raft_copies.accepts(self.now, NodeId::new(from)) => return,
+            NodeMessage::RaftCopy(_) if !self.raft_copies.accepts(self.now, node) => return,
             NodeMessage::RaftCopy(copy) => self
                 .inbox
                 .extend(raft_datagrams::decode(&copy).map(|it| TableThreadInput::Message(it.to_vec()))),
-            NodeMessage::Refused => return self.tell_detector(&PeerNotification::Gone(NodeId::new(from))),
+            NodeMessage::Refused => return self.tell_detector(&PeerNotification::Gone(node)),
             NodeMessage::Probe(probe) | NodeMessage::StreamProbe(probe) => {
                 // Track which nodes could take over. Only a node that is unwell or has no lease needs this, and
                 // decoding every heartbeat twice would slow the simulation down.
                 if self.members.lease_until <= self.now || self.health.health != liveness::Health::Well {
-                    self.health.candidates.note(self.now, NodeId::new(from), &probe);
+                    self.health.candidates.note(self.now, node, &probe);
                 }
-                return self.tell_detector(&PeerNotification::Probe(NodeId::new(from), probe));
+                return self.tell_detector(&PeerNotification::Probe(node, probe));
             }
             NodeMessage::Relay(relay) => self.on_relay(relay),
             NodeMessage::Passed(passed) => self.runtime.handle_passed(passed),
-            NodeMessage::Message(message) => {
-                self.on_member_message(NodeId::new(from), &message).expect("a valid message")
-            }
-            NodeMessage::Tallies(message) => self.on_tallies(NodeId::new(from), &message),
-            NodeMessage::Connected => self.counters.exchange.resynchronize(NodeId::new(from)),
+            NodeMessage::Message(message) => self.on_member_message(node, &message).expect("a valid message"),
+            NodeMessage::Tallies(message) => self.on_tallies(node, &message),
+            NodeMessage::Connected => self.counters.exchange.resynchronize(node),
             NodeMessage::Counters(report) => self.counters.take_report(from, &report),
         }
         self.drain();
@@ -216,9 +211,9 @@ impl Process {
         let (message, epoch, is_control) = (relay.octets.clone(), relay.epoch, relay.session.is_none());
         let packet = relay_codec::from_relay(relay).expect("a valid encoding");
         let published = self.runtime.shared.table.published();
-        let will_own = |tunnel: TunnelId| epoch > u64::from(published.epoch(tunnel.group()).get());
-        let has_moved =
-            |tunnel: TunnelId| is_control && epoch < u64::from(published.epoch(tunnel.group()).get());
+        let current = |tunnel: TunnelId| u64::from(published.epoch(tunnel.group()).get());
+        let will_own = |tunnel| epoch > current(tunnel);
+        let has_moved = |tunnel| is_control && epoch < current(tunnel);
         // An SCCRQ that turns out to be a retransmission goes on to the owner of its tunnel.
         if relay_codec::tunnel_of(&packet).is_none_or(|tunnel| {
             published.owns(tunnel) || will_own(tunnel) || has_moved(tunnel) || !self.runtime.has_groups()

@@ -13,6 +13,7 @@ use holdfast_cluster::replica::VersionCeiling;
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use holdfast_config::Config;
+use holdfast_lab::caller::v3::without_digest;
 use holdfast_members::heartbeat_transports::HeartbeatArrivalTimes;
 use holdfast_members::peers::StreamPauseTracker;
 use holdfast_members::raft_datagrams::RaftDatagramFilter;
@@ -297,26 +298,18 @@ impl Process {
                 self.out.push(ProcessOutput::Datagram { to, octets, origin: DatagramOrigin::Refusal });
             }
             Event::Control { tunnel: Some(tunnel), to, octets } => {
-                let (node, about) = (self.id, DatagramOrigin::Tunnel(tunnel));
-                self.fact(ObservedEvent::Control {
-                    node,
-                    tunnel,
-                    to,
-                    octets: holdfast_lab::caller::v3::without_digest(&octets),
-                });
-                self.out.push(ProcessOutput::Datagram { to, octets, origin: about });
+                let node = self.id;
+                self.fact(ObservedEvent::Control { node, tunnel, to, octets: without_digest(&octets) });
+                self.out.push(ProcessOutput::Datagram { to, octets, origin: DatagramOrigin::Tunnel(tunnel) });
             }
             Event::RideThroughReply { tunnel, to, octets } => {
                 self.fact(ObservedEvent::RideThroughReply {
                     node: self.id,
-                    octets: holdfast_lab::caller::v3::without_digest(&octets),
+                    octets: without_digest(&octets),
                     is_in_time: Some(self.now) < self.members.forward_until,
                 });
-                self.out.push(ProcessOutput::Datagram {
-                    to,
-                    octets,
-                    origin: DatagramOrigin::RideThrough(tunnel),
-                });
+                let origin = DatagramOrigin::RideThrough(tunnel);
+                self.out.push(ProcessOutput::Datagram { to, octets, origin });
             }
             Event::Skipped(tunnel) => self.fact(ObservedEvent::Skipped { tunnel }),
             Event::Frame { ids, to, frame, message, known } => {

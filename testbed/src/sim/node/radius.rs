@@ -174,13 +174,9 @@ impl Process {
         let Some(reply) = self.serve(octets, refused) else {
             return;
         };
-        let flights = arrivals.into_iter().map(|arrives_at| InFlightReply {
-            arrives_at,
-            endpoint,
-            socket,
-            octets: reply.clone(),
-        });
-        self.radius.in_flight.extend(flights);
+        for arrives_at in arrivals {
+            self.radius.in_flight.push(InFlightReply { arrives_at, endpoint, socket, octets: reply.clone() });
+        }
     }
 
     fn serve(&mut self, octets: &[u8], refused: bool) -> Option<Vec<u8>> {

@@ -53,11 +53,8 @@ impl Transport for RaftOutbox {
     fn send(&mut self, to: NodeId, message: Vec<u8>) {
         let (to, after, copy) = (to.get(), self.disk.taken(), raft_datagrams::encode(&message));
         let both = copy.map(NodeMessage::RaftCopy).into_iter().chain([NodeMessage::Raft(message)]);
-        self.messages.lock().expect("not poisoned").extend(both.map(|message| ProcessOutput::Message {
-            to,
-            after,
-            message,
-        }));
+        let outputs = both.map(|message| ProcessOutput::Message { to, after, message });
+        self.messages.lock().expect("not poisoned").extend(outputs);
     }
 }
 
