@@ -229,6 +229,11 @@ mod tests {
         (icmp, header.source(), header.destination())
     }
 
+    fn error_about(packet: &[u8], kind: IcmpErrorKind, from: Option<IpAddr>) -> Option<Vec<u8>> {
+        let (view, mut out) = (IpHeaderView::parse(packet).expect("well formed"), [0; MAX_ERROR]);
+        error(packet, &view, kind, from, &mut out).map(|length| out[..length].to_vec())
+    }
+
     #[test]
     fn echo_request_is_turned_into_an_echo_reply() {
         for payload in [0usize, 1, 56, 57] {
@@ -259,12 +264,9 @@ mod tests {
     #[test]
     fn s_101_too_big_carries_the_mtu_and_the_packet() {
         let packet = ip_packet([192, 0, 2, 1], [10, 0, 0, 1], 60).udp(5, 6, &[0x11; 1472]);
-        let view = IpHeaderView::parse(&packet).expect("well formed");
-        let mut out = [0; MAX_ERROR];
-        let length =
-            error(&packet, &view, IcmpErrorKind::TooBig(1400), None, &mut out).expect("it may be answered");
-        let (icmp, source, destination) = icmp_of(&out[..length]);
-        assert_eq!((length, source, destination), (576, [10, 0, 0, 1], [192, 0, 2, 1]));
+        let out = error_about(&packet, IcmpErrorKind::TooBig(1400), None).expect("it may be answered");
+        let (icmp, source, destination) = icmp_of(&out);
+        assert_eq!((out.len(), source, destination), (576, [10, 0, 0, 1], [192, 0, 2, 1]));
         let expected = DestUnreachableHeader::FragmentationNeeded { next_hop_mtu: 1400 };
         assert_eq!(icmp.icmp_type(), Icmpv4Type::DestinationUnreachable(expected));
         assert_eq!(icmp.payload(), &packet[..548]);
@@ -275,17 +277,14 @@ mod tests {
         let (far, near) = ([0x20; 16], [0x2a; 16]);
         for (mtu, reported) in [(1400, 1400), (1000, 1280)] {
             let packet = ip_packet(far, near, 60).udp(5, 6, &[0x11; 1450]);
-            let view = IpHeaderView::parse(&packet).expect("well formed");
-            let mut out = [0; MAX_ERROR];
-            let length = error(&packet, &view, IcmpErrorKind::TooBig(mtu), None, &mut out)
-                .expect("it may be answered");
-            let sliced = SlicedPacket::from_ip(&out[..length]).expect("well formed");
+            let out = error_about(&packet, IcmpErrorKind::TooBig(mtu), None).expect("it may be answered");
+            let sliced = SlicedPacket::from_ip(&out).expect("well formed");
             let Some(etherparse::NetSlice::Ipv6(ip)) = &sliced.net else { panic!("not IPv6") };
             assert_eq!((ip.header().source(), ip.header().destination()), (near, far));
             let Some(TransportSlice::Icmpv6(icmp)) = sliced.transport else { panic!("not ICMPv6") };
             assert!(icmp.is_checksum_valid(near, far));
             assert_eq!(icmp.icmp_type(), etherparse::Icmpv6Type::PacketTooBig { mtu: reported });
-            assert_eq!((length, icmp.payload()), (1280, &packet[..1232]));
+            assert_eq!((out.len(), icmp.payload()), (1280, &packet[..1232]));
         }
     }
 
@@ -296,10 +295,9 @@ mod tests {
         let packet = ip_packet(far, near, 60).udp(5, 6, &[1]);
         let packet6 = ip_packet(far6, near6, 60).udp(5, 6, &[1]);
         let reported = |packet: &[u8], kind: IcmpErrorKind, from: Option<IpAddr>| {
-            let mut out = [0; MAX_ERROR];
             let view = IpHeaderView::parse(packet).expect("well formed");
-            let length = error(packet, &view, kind, from, &mut out)?;
-            let reported = IpHeaderView::parse(&out[..length]).expect("well formed");
+            let out = error_about(packet, kind, from)?;
+            let reported = IpHeaderView::parse(&out).expect("well formed");
             assert_eq!(reported.destination, view.source);
             Some((reported.source, out[reported.header], out[reported.header + 1]))
         };

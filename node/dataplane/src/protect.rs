@@ -215,12 +215,8 @@ impl ProtectedAddresses {
 
     fn is_closed(&self, view: &IpHeaderView, packet: &[u8]) -> bool {
         let host = view.destination;
-        if self
-            .closed
-            .range(ClosedPort { host, protocol: 0, port: 0 }..)
-            .next()
-            .is_none_or(|it| it.host != host)
-        {
+        let mut from_host = self.closed.range(ClosedPort { host, protocol: 0, port: 0 }..);
+        if from_host.next().is_none_or(|it| it.host != host) {
             return false;
         }
         // A truncated header could hide the port. A later fragment is useless without the first.
@@ -340,8 +336,7 @@ mod tests {
         table.apply(TableUpdate::Tunnel(tunnel(4)));
         let mut first = session(4, 10, SUBSCRIBER);
         first.ipv6 = true;
-        first.routes =
-            vec!["2001:db8:900::/40".parse().expect("a prefix"), "10.8.0.0/16".parse().expect("a prefix")];
+        first.routes = vec![net("2001:db8:900::/40").into(), net("10.8.0.0/16").into()];
         first.name_servers = Arc::new(vec![SERVER.into()]);
         table.apply(TableUpdate::Session(first));
         table.apply(TableUpdate::Session(session(4, 11, [100, 64, 0, 10])));
@@ -355,7 +350,8 @@ mod tests {
         ProtectedAddresses::new(nets.iter().map(|text| net(text)), lacs, open.into())
     }
 
-    fn is_blocked(protected: &ProtectedAddresses, table: &ForwardingTable, id: u16, packet: &[u8]) -> bool {
+    fn is_blocked(protected: &ProtectedAddresses, id: u16, packet: &[u8]) -> bool {
+        let table = table();
         let view = IpHeaderView::parse(packet).expect("well formed");
         let session = table.session(table.find_session(4, id).expect("session exists"));
         let stops = protected.stops(table.routes(), session, &view, packet);
@@ -381,7 +377,6 @@ mod tests {
 
     #[test]
     fn new_connections_to_protected_addresses_are_blocked() {
-        let table = table();
         let protected = protected(&["192.0.2.0/24", "224.0.0.0/4"]);
         for (packet, expected) in [
             (tcp(HOST, 22), true),
@@ -397,20 +392,19 @@ mod tests {
             (tcp([198, 51, 100, 2], 22), false),
             (tcp([203, 0, 113, 9], 443), false),
         ] {
-            assert_eq!(is_blocked(&protected, &table, 10, &packet), expected, "{packet:?}");
+            assert_eq!(is_blocked(&protected, 10, &packet), expected, "{packet:?}");
         }
         let other = udp(SERVER, 53);
-        assert!(is_blocked(&protected, &table, 11, &other), "the session has no DNS server");
+        assert!(is_blocked(&protected, 11, &other), "the session has no DNS server");
     }
 
     #[test]
     fn replies_and_icmp_errors_about_the_subscribers_packets_pass() {
-        let table = table();
         let protected = protected(&["192.0.2.7", "2001:db8::7"]);
         let mut answer = tcp(HOST, 40_000);
         answer[33] = 0x12;
-        assert!(!is_blocked(&protected, &table, 10, &answer));
-        assert!(!is_blocked(&protected, &table, 10, &icmp(HOST, 0, 0, b"pong")));
+        assert!(!is_blocked(&protected, 10, &answer));
+        assert!(!is_blocked(&protected, 10, &icmp(HOST, 0, 0, b"pong")));
         let quote = |from: [u8; 4], to: [u8; 4]| {
             let mut quote = vec![0x45, 0, 5, 220, 0, 0, 0x40, 0, 64, 17, 0, 0];
             quote.extend([from, to].concat());
@@ -425,9 +419,9 @@ mod tests {
             (SERVER, SUBSCRIBER, true),
         ] {
             let error = icmp(HOST, 3, 4, &quote(from, to));
-            assert_eq!(is_blocked(&protected, &table, 10, &error), expected, "{from:?} {to:?}");
+            assert_eq!(is_blocked(&protected, 10, &error), expected, "{from:?} {to:?}");
         }
-        assert!(is_blocked(&protected, &table, 10, &icmp(HOST, 3, 4, &[0x45; 12])));
+        assert!(is_blocked(&protected, 10, &icmp(HOST, 3, 4, &[0x45; 12])));
         let quote = |to: [u8; 16]| [&[0x60, 0, 0, 0, 5, 0, 17, 64][..], &HOST6, &to].concat();
         for (packet, expected) in [
             (icmp6(HOST6, 129, b"pong"), false),
@@ -435,17 +429,15 @@ mod tests {
             (icmp6(HOST6, 2, &quote(SUBSCRIBER6)), false),
             (icmp6(HOST6, 2, &quote(HOST6)), true),
         ] {
-            assert_eq!(is_blocked(&protected, &table, 10, &packet), expected, "{packet:?}");
+            assert_eq!(is_blocked(&protected, 10, &packet), expected, "{packet:?}");
         }
     }
 
     #[test]
     fn session_routes_override_less_specific_protected_prefixes() {
-        let table = table();
-        let to = |address| tcp(address, 80);
         let held = protected(&["100.64.0.10", "10.8.1.0/24", "10.0.0.0/8", "10.8.9.9"]);
         let lacs = protected(&[]);
-        assert!(!is_blocked(&lacs, &table, 11, &to([10, 8, 7, 8])), "a LAC behind the first");
+        assert!(!is_blocked(&lacs, 11, &tcp([10, 8, 7, 8], 80)), "a LAC behind the first");
         for (address, expected) in [
             ([100, 64, 0, 10], false),
             // Inside the subscriber's /16, which overrides the protected /8 but not the longer prefixes.
@@ -454,21 +446,20 @@ mod tests {
             ([10, 8, 9, 9], true),
             ([10, 9, 0, 1], true),
         ] {
-            assert_eq!(is_blocked(&held, &table, 10, &to(address)), expected, "{address:?}");
+            assert_eq!(is_blocked(&held, 10, &tcp(address, 80)), expected, "{address:?}");
         }
     }
 
     #[test]
     fn later_fragments_pass_only_to_the_sessions_dns_server() {
-        let table = table();
         let protected = protected(&["192.0.2.0/24"]);
         let later = |mut packet: Vec<u8>| {
             packet[7] = 100;
             packet
         };
-        assert!(!is_blocked(&protected, &table, 10, &later(udp(SERVER, 7))));
-        assert!(is_blocked(&protected, &table, 10, &later(udp(HOST, 7))));
-        assert!(is_blocked(&protected, &table, 10, &later(icmp(HOST, 0, 0, b""))));
+        assert!(!is_blocked(&protected, 10, &later(udp(SERVER, 7))));
+        assert!(is_blocked(&protected, 10, &later(udp(HOST, 7))));
+        assert!(is_blocked(&protected, 10, &later(icmp(HOST, 0, 0, b""))));
     }
 
     proptest! {
@@ -502,13 +493,13 @@ mod tests {
         let closed = BTreeSet::from([ClosedPort { host: RADIUS.into(), protocol: UDP, port: 1812 }]);
         let protected = protected(&[]).with_closed_ports(closed.clone());
         let packets = [udp(RADIUS, 1812), udp(RADIUS, 53), udp([203, 0, 113, 4], 1812)];
-        assert_eq!(packets.map(|packet| is_blocked(&protected, &table(), 10, &packet)), [true, false, false]);
+        assert_eq!(packets.map(|packet| is_blocked(&protected, 10, &packet)), [true, false, false]);
         assert!(
             protected.prefixes().contains(&(bits(RADIUS.into()), 128)),
             "the fast path must not forward it"
         );
         let open = vec!["permit in ip from any to any".parse().expect("a rule")];
         let disabled = ProtectedAddresses::new([], [], open).with_closed_ports(closed);
-        assert!(!is_blocked(&disabled, &table(), 10, &udp(RADIUS, 1812)));
+        assert!(!is_blocked(&disabled, 10, &udp(RADIUS, 1812)));
     }
 }

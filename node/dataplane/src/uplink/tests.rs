@@ -88,8 +88,13 @@ fn in_ppp(header: &[u8], packet: &[u8]) -> Vec<u8> {
     [header, packet].concat()
 }
 
+/// A PPP frame with a UDP packet from `source` to a host on the Internet.
+fn from_source(source: [u8; 4]) -> Vec<u8> {
+    in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, [192, 0, 2, 9], 53))
+}
+
 fn from_subscriber() -> Vec<u8> {
-    in_ppp(&[0xff, 3, 0, 0x21], &ipv4(SUBSCRIBER, [192, 0, 2, 9], 53))
+    from_source(SUBSCRIBER)
 }
 
 #[test]
@@ -209,8 +214,7 @@ fn s_91_configure_request_for_a_not_yet_known_session_is_kept() {
 #[test]
 fn s_91_only_ppp_control_frames_pass_before_the_session_opens() {
     let mut bench = UplinkFixture::new();
-    let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4([10, 0, 0, 2], [192, 0, 2, 9], 53));
-    assert_eq!(bench.input_frame(11, &frame), UplinkAction::Drop(DropReason::NotOpen));
+    assert_eq!(bench.input_frame(11, &from_source([10, 0, 0, 2])), UplinkAction::Drop(DropReason::NotOpen));
     assert_eq!(bench.dropped(11, DropReason::NotOpen), 1);
     let lcp = data(11, None, &[0xff, 3, 0xc0, 0x21, 1, 1, 0, 4]);
     let (tunnel, session) = (tunnel_id(4), session_id(11));
@@ -254,7 +258,7 @@ fn s_94_even_protocol_number_goes_to_the_control_plane() {
 #[test]
 fn s_95_s_96_sequenced_session_drops_old_and_missing_ns() {
     let mut bench = UplinkFixture::new();
-    let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4([10, 0, 0, 3], [192, 0, 2, 9], 53));
+    let frame = from_source([10, 0, 0, 3]);
     let mut passes = |ns| !matches!(bench.input(&data(12, ns, &frame)), UplinkAction::Drop(_));
     assert!(passes(Some(7)) && passes(Some(9)));
     assert!(!passes(Some(8)) && !passes(Some(9)) && !passes(None));
@@ -268,14 +272,11 @@ fn s_95_s_96_sequenced_session_drops_old_and_missing_ns() {
 #[test]
 fn s_97_lac_may_stop_sending_ns_if_sequencing_is_not_required() {
     let mut bench = UplinkFixture::new();
+    let mut input = |ns| bench.input(&data(10, ns, &from_subscriber()));
     for ns in [Some(0), Some(1), None, Some(2), None] {
-        let verdict = bench.input(&data(10, ns, &from_subscriber()));
-        assert_matches!(verdict, UplinkAction::Packet { .. }, "{ns:?}: {verdict:?}");
+        assert_matches!(input(ns), UplinkAction::Packet { .. }, "{ns:?}");
     }
-    assert_eq!(
-        bench.input(&data(10, Some(1), &from_subscriber())),
-        UplinkAction::Drop(DropReason::SequenceOld)
-    );
+    assert_eq!(input(Some(1)), UplinkAction::Drop(DropReason::SequenceOld));
 }
 
 #[test]

@@ -29,10 +29,7 @@ fn client_broadcasts_are_counted_as_harmless_link_scope_drops() {
 #[test]
 fn s_99_a_foreign_source_address_drops() {
     let mut bench = UplinkFixture::new();
-    let mut verdict = |session: u16, source: [u8; 4]| {
-        let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, [192, 0, 2, 9], 53));
-        bench.input_frame(session, &frame)
-    };
+    let mut verdict = |session, source| bench.input_frame(session, &from_source(source));
     assert_eq!(verdict(10, [10, 0, 0, 2]), UplinkAction::Drop(DropReason::SourceAddress));
     assert_eq!(verdict(10, [10, 8, 0, 7]), UplinkAction::Drop(DropReason::SourceAddress));
     assert_matches!(
@@ -48,17 +45,12 @@ fn s_99_source_address_belongs_to_the_most_specific_route() {
     let mut bench = UplinkFixture::new();
     let mut inside = session(4, 14, [10, 8, 0, 7]);
     inside.ipv6 = true;
-    inside.routes = vec![
-        "2001:db8:0:7::/64".parse().expect("a prefix"),
-        "10.8.0.16/28".parse().expect("a prefix"),
-        "10.0.0.0/8".parse().expect("a prefix"),
-    ];
+    let routes = ["2001:db8:0:7::/64", "10.8.0.16/28", "10.0.0.0/8"];
+    inside.routes = routes.map(|net| net.parse().expect("a prefix")).into();
     bench.table.apply(TableUpdate::Session(inside));
     let mut may = |session: u16, source: &str| {
         let frame = match source.parse().expect("valid address") {
-            std::net::IpAddr::V4(source) => {
-                in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source.octets(), [192, 0, 2, 9], 53))
-            }
+            std::net::IpAddr::V4(source) => from_source(source.octets()),
             std::net::IpAddr::V6(source) => in_ppp(&[0xff, 3, 0, 0x57], &udp6(source.octets(), FAR, 53)),
         };
         matches!(bench.input_frame(session, &frame), UplinkAction::Packet { .. })
@@ -79,9 +71,8 @@ fn s_99_source_address_belongs_to_the_most_specific_route() {
 #[test]
 fn s_99_ipv6_source_check_allows_link_local_dhcpv6_and_rs() {
     let mut bench = UplinkFixture::new();
-    let mut udp = |session: u16, source: [u8; 16], to: [u8; 16], port: u16| {
-        let packet = udp6(source, to, port);
-        bench.input_frame(session, &in_ppp(&[0xff, 3, 0, 0x57], &packet))
+    let mut udp = |session, source, to, port| {
+        bench.input_frame(session, &in_ppp(&[0xff, 3, 0, 0x57], &udp6(source, to, port)))
     };
     assert_matches!(udp(13, INSIDE, FAR, 53), UplinkAction::Packet { .. });
     assert_matches!(
