@@ -81,14 +81,11 @@ impl PrefixTable {
         };
         let networks = &mut self.by_length[at].1;
         if networks.get(&PackedNetworkAddress(network)).is_some_and(|held| held.session == session) {
-            match next {
-                Some(next) => {
-                    networks.insert(PackedNetworkAddress(network), next);
-                    self.remove_backup(length, network, next.session);
-                }
-                None => {
-                    networks.remove(&PackedNetworkAddress(network));
-                }
+            if let Some(next) = next {
+                networks.insert(PackedNetworkAddress(network), next);
+                self.remove_backup(length, network, next.session);
+            } else {
+                networks.remove(&PackedNetworkAddress(network));
             }
         }
         if self.by_length[at].1.is_empty() {
@@ -262,9 +259,8 @@ impl Routes {
     pub(crate) fn has_longer(&self, address: IpAddr, length: u8) -> bool {
         match address {
             IpAddr::V4(address) => {
-                let bits = address.to_bits();
-                self.hosts.get(&bits).is_some()
-                    || self.prefixes_v4.find_longer(bits.into(), 32, Some(length)).is_some()
+                self.owner(address).is_some()
+                    || self.prefixes_v4.find_longer(address.to_bits().into(), 32, Some(length)).is_some()
             }
             IpAddr::V6(address) => {
                 self.prefixes_v6.find_longer(address.to_bits(), 128, Some(length)).is_some()
@@ -276,8 +272,7 @@ impl Routes {
     pub fn find(&self, destination: IpAddr) -> Option<u32> {
         match destination {
             IpAddr::V4(address) => {
-                let host = self.hosts.get(&address.to_bits()).copied();
-                host.or_else(|| self.prefixes_v4.find(address.to_bits().into(), 32))
+                self.owner(address).or_else(|| self.prefixes_v4.find(address.to_bits().into(), 32))
             }
             IpAddr::V6(address) => self.prefixes_v6.find(address.to_bits(), 128),
         }

@@ -500,11 +500,9 @@ impl TableEngine {
     }
 
     fn restore_tunnel(&self, tunnel: TunnelId) {
-        let image = self.tunnel_snapshot(tunnel);
-        if image.is_none() {
-            return;
+        if let Some(image) = self.tunnel_snapshot(tunnel) {
+            self.shard_of(tunnel).send(ShardInput::Birth { tunnel, image: Some(image), refusal: None });
         }
-        self.shard_of(tunnel).send(ShardInput::Birth { tunnel, image, refusal: None });
     }
 
     fn on_assign_decided(&mut self, from: NodeId) {

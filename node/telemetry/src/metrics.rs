@@ -22,7 +22,6 @@ pub struct Metrics {
     limits: [LimitMetrics; Limit::ALL.len()],
 }
 
-#[derive(Default)]
 struct LimitMetrics {
     value: AtomicU64,
     current: AtomicU64,
@@ -119,12 +118,8 @@ impl Metrics {
 
     /// Returns all counters, including those at zero, in the order of their definition.
     pub fn counters(&self) -> Vec<CounterRow> {
-        let row = |counter: &Counter| CounterRow {
-            name: counter.name().to_owned(),
-            labels: BTreeMap::new(),
-            value: self.get(*counter),
-            help: counter.help().to_owned(),
-        };
+        let row =
+            |counter: &Counter| CounterRow::new(counter.name(), &[], self.get(*counter), counter.help());
         Counter::ALL.iter().map(row).collect()
     }
 

@@ -7,7 +7,7 @@ use super::add;
 use crate::drop_reason::DropReason;
 
 /// The counters of one shard. Only that shard's thread may call the `count_` methods.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ShardCounters {
     received: AtomicU64,
     sent: AtomicU64,
@@ -28,33 +28,16 @@ pub struct ShardCounters {
     icmp_errors_withheld: AtomicU64,
     stalls: AtomicU64,
     fallbacks: AtomicU64,
-    drops: [AtomicU64; DropReason::ALL.len()],
+    drops: DropCounters,
 }
 
-impl Default for ShardCounters {
+/// One counter for each [`DropReason`]. The array is too long to derive `Default`.
+#[derive(Debug)]
+struct DropCounters([AtomicU64; DropReason::ALL.len()]);
+
+impl Default for DropCounters {
     fn default() -> Self {
-        Self {
-            received: AtomicU64::new(0),
-            sent: AtomicU64::new(0),
-            uplink: AtomicU64::new(0),
-            downlink: AtomicU64::new(0),
-            control: AtomicU64::new(0),
-            ppp: AtomicU64::new(0),
-            handed_over: AtomicU64::new(0),
-            taken_over: AtomicU64::new(0),
-            passed_on: AtomicU64::new(0),
-            passed_by_stream: AtomicU64::new(0),
-            passed_in: AtomicU64::new(0),
-            lcp_echoes: AtomicU64::new(0),
-            ecn_marks: AtomicU64::new(0),
-            probes: AtomicU64::new(0),
-            probing_ns: AtomicU64::new(0),
-            icmp_errors: AtomicU64::new(0),
-            icmp_errors_withheld: AtomicU64::new(0),
-            stalls: AtomicU64::new(0),
-            fallbacks: AtomicU64::new(0),
-            drops: [const { AtomicU64::new(0) }; DropReason::ALL.len()],
-        }
+        Self([const { AtomicU64::new(0) }; DropReason::ALL.len()])
     }
 }
 
@@ -179,7 +162,7 @@ impl ShardCounters {
         self.count_drops(reason, 1);
     }
     pub fn count_drops(&self, reason: DropReason, packets: u64) {
-        add(&self.drops[reason as usize], packets);
+        add(&self.drops.0[reason as usize], packets);
     }
 
     /// Returns the current totals. Can be called from any thread.
@@ -204,7 +187,7 @@ impl ShardCounters {
             icmp_errors_withheld: self.icmp_errors_withheld.load(Relaxed),
             stalls: self.stalls.load(Relaxed),
             fallbacks: self.fallbacks.load(Relaxed),
-            drops: self.drops.iter().map(|counter| counter.load(Relaxed)).collect(),
+            drops: self.drops.0.iter().map(|counter| counter.load(Relaxed)).collect(),
         }
     }
 }

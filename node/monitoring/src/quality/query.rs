@@ -231,10 +231,9 @@ fn add_up(stored: Vec<StoredSeries>) -> BTreeMap<SeriesKey, TimeSeries> {
     }
     let mut all = BTreeMap::<SeriesKey, TimeSeries>::new();
     for ((key, _), series) in measured {
-        series
-            .0
-            .into_iter()
-            .for_each(|(start, bin)| all.entry(key).or_default().add(start, bin, MeasurementBin::beside));
+        for (start, bin) in series.0 {
+            all.entry(key).or_default().add(start, bin, MeasurementBin::beside);
+        }
     }
     all
 }

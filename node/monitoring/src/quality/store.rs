@@ -125,11 +125,8 @@ impl MeasurementStore {
         }
         for block in self.memory().blocks() {
             let _ = block.bins.range(range.keys.clone()).try_for_each(|(key, bin)| {
-                series_within_limit(&mut held, range, *key, self.me)?.add(
-                    width.start(block.start),
-                    bin.bin(),
-                    MeasurementBin::then,
-                );
+                let series = series_within_limit(&mut held, range, *key, self.me)?;
+                series.add(width.start(block.start), bin.bin(), MeasurementBin::then);
                 ControlFlow::Continue(())
             });
         }
@@ -146,11 +143,8 @@ impl MeasurementStore {
         for slice in catalog.slices().into_iter().filter(overlaps) {
             for name in catalog.sources(slice, *width) {
                 let take = |key, bytes: &[u8]| {
-                    held.entry(key)
-                        .or_default()
-                        .entry(slice.origin)
-                        .or_default()
-                        .read(slice.hour, bytes, *width);
+                    let series = held.entry(key).or_default().entry(slice.origin).or_default();
+                    series.read(slice.hour, bytes, *width);
                 };
                 let read = SeriesFileReader::open(&self.path(name, catalog.0[&name]))
                     .and_then(|file| file.pick(keys, take));

@@ -54,18 +54,12 @@ impl PoolNetworks {
 
 impl NetworksOfVrf {
     fn of(space: AddressSpace<'_>) -> Self {
+        let ipsec = space.config.ipsec.addresses.iter().filter(|_| space.vrf.is_none());
         Self {
             all: space.networks(),
             blocks: space.fixed_blocks().to_vec(),
             units: space.prefix_units().collect(),
-            ipsec: space
-                .config
-                .ipsec
-                .addresses
-                .iter()
-                .filter(|_| space.vrf.is_none())
-                .map(|address| IpNet::from(*address))
-                .collect(),
+            ipsec: ipsec.map(|address| IpNet::from(*address)).collect(),
         }
     }
 }
