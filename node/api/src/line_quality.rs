@@ -86,7 +86,7 @@ pub struct SeriesReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct LineQuality {
-    /// The conclusion from the measurements; null from a node of an older release.
+    /// The conclusion from the measurements.
     pub verdict: Option<LineVerdict>,
     /// Measurements of about the last five minutes.
     pub recent: Measurement,
@@ -125,12 +125,13 @@ pub enum LineVerdict {
 }
 
 /// What was measured on a subscriber line in a period of trouble.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LineSymptom {
     /// No probe was answered.
     Silence,
     /// Some probes were lost.
+    #[default]
     Loss,
     /// The latency was higher than usual.
     Latency,
@@ -139,7 +140,7 @@ pub enum LineSymptom {
 }
 
 /// Where the cause of a period of trouble lies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FaultParty {
     /// The subscriber's own traffic, which fills the line.
@@ -153,6 +154,7 @@ pub enum FaultParty {
     /// Not the line, but the other LACs' measurements allow no conclusion.
     CarrierOrProvider,
     /// The measurements of the LAC's other lines allow no conclusion.
+    #[default]
     Undecided,
 }
 
@@ -160,10 +162,10 @@ pub enum FaultParty {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Trouble {
-    /// What was measured; null from a node of an older release.
-    pub symptom: Option<LineSymptom>,
-    /// Where the cause lies; null from a node of an older release.
-    pub party: Option<FaultParty>,
+    /// What was measured.
+    pub symptom: LineSymptom,
+    /// Where the cause lies.
+    pub party: FaultParty,
     /// Measurements of the line over the whole period.
     pub measured: Measurement,
     /// End of the period, in Unix seconds; null while it is ongoing.
@@ -230,25 +232,14 @@ pub struct WorstLine {
 }
 
 impl LineQuality {
-    /// The periods of trouble with their symptoms. The first one decides the verdict.
-    pub fn troubles(&self) -> Vec<(LineSymptom, &Trouble)> {
-        let all = [(LineSymptom::Loss, &self.loss), (LineSymptom::Latency, &self.delay)];
-        let mut all: Vec<_> = all
-            .into_iter()
-            .filter_map(|(usual, trouble)| trouble.as_ref().map(|it| (it.symptom.unwrap_or(usual), it)))
-            .collect();
-        all.sort_by_key(|(_, it)| {
-            let is_vague = matches!(it.party(), FaultParty::Undecided | FaultParty::CarrierOrProvider);
+    /// The periods of trouble. The first one decides the verdict.
+    pub fn troubles(&self) -> Vec<&Trouble> {
+        let mut all = Vec::from_iter(self.loss.iter().chain(&self.delay));
+        all.sort_by_key(|it| {
+            let is_vague = matches!(it.party, FaultParty::Undecided | FaultParty::CarrierOrProvider);
             (it.until_unix_s.is_some(), !it.is_shared, is_vague)
         });
         all
-    }
-}
-
-impl Trouble {
-    /// Where the cause lies, also in the report of an older release.
-    pub fn party(&self) -> FaultParty {
-        self.party.unwrap_or(if self.is_shared { FaultParty::Carrier } else { FaultParty::Line })
     }
 }
 

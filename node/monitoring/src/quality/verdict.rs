@@ -98,7 +98,7 @@ pub fn verdict(evidence: &Evidence) -> LineQuality {
     let (all, recent) = (line.fine.sum(..), &quality.recent);
     let is_measured = all.probes.max(all.replies) >= PROBES_MIN && recent.probes.max(recent.replies) > 0;
     quality.verdict = Some(match quality.troubles().first() {
-        Some((symptom, trouble)) if trouble.until_unix_s.is_none() => match (trouble.party(), symptom) {
+        Some(trouble) if trouble.until_unix_s.is_none() => match (trouble.party, trouble.symptom) {
             (FaultParty::Provider, _) => LineVerdict::SharedFault,
             (FaultParty::Carrier | FaultParty::CarrierOrProvider, _) => LineVerdict::CarrierFault,
             (FaultParty::Traffic, _) | (_, LineSymptom::Load) => LineVerdict::Full,
@@ -108,9 +108,7 @@ pub fn verdict(evidence: &Evidence) -> LineQuality {
         },
         _ if !is_measured => LineVerdict::TooFewMeasurements,
         // A download that has ended was no fault.
-        _ if quality.troubles().iter().all(|(_, it)| it.party() == FaultParty::Traffic) => {
-            LineVerdict::Healthy
-        }
+        _ if quality.troubles().iter().all(|it| it.party == FaultParty::Traffic) => LineVerdict::Healthy,
         _ => LineVerdict::Over,
     });
     quality
@@ -166,8 +164,8 @@ fn trouble(evidence: &Evidence, episode: &Episode, baseline: Option<Baseline>) -
     };
     let [lac, own] = [&evidence.lac, &line.fine].map(|series| series.sum(episode.compared.clone()));
     Trouble {
-        symptom: Some(episode.symptom),
-        party: Some(party),
+        symptom: episode.symptom,
+        party,
         measured: measurement(episode.from_s, &episode.sum),
         until_unix_s: episode.until_s,
         // The LAC's sum counts a line twice if the probing node changed, so prefer a complete sample.

@@ -3,7 +3,7 @@
 
 use holdfast_api::frontend::finalization;
 use holdfast_api::frontend::why_summary::LocalTimeFormatter;
-use holdfast_api::{ClientError, ErrorCode, PendingFinalization, Reply, Request};
+use holdfast_api::{PendingFinalization, Reply, Request};
 use holdfast_io::clock;
 
 use crate::cli::output::{self, BufferedStdout};
@@ -12,15 +12,8 @@ use crate::cli::{CliError, NodeArgs};
 
 /// Finalizes the upgrade and prints the result.
 pub(crate) fn finalize(node: &NodeArgs, json: bool) -> Result<(), CliError> {
-    let done = match request_reply(node, Request::Finalize) {
-        Ok(Reply::Finalized(done)) => done,
-        Ok(_) => return Err(unexpected_reply()),
-        Err(CliError::Client(ClientError::Refused(error))) if error.code == ErrorCode::BadRequest => {
-            let text =
-                "the upgrade was not finalized: this node still runs an older release; restart it first";
-            return Err(CliError::Failure(text.into()));
-        }
-        Err(error) => return Err(error),
+    let Reply::Finalized(done) = request_reply(node, Request::Finalize)? else {
+        return Err(unexpected_reply());
     };
     if json {
         return output::print_json(&done);

@@ -89,11 +89,8 @@ fn print_header(status: &ClusterStatus, output: &mut BufferedStdout) -> Result<(
         "cluster {}, seen by node {}: {leader}, table version {}",
         status.cluster_id, status.node, status.table_version
     ))?;
-    // A daemon of an earlier release does not report its timers.
-    if status.failure_timeout_ms > 0 {
-        let (timeout, lease) = (status.failure_timeout_ms, status.lease_ms);
-        output.line(format_args!("failure timeout {timeout} ms, lease {lease} ms"))?;
-    }
+    let (timeout, lease) = (status.failure_timeout_ms, status.lease_ms);
+    output.line(format_args!("failure timeout {timeout} ms, lease {lease} ms"))?;
     if status.groups_moved > 0 {
         output.line(format_args!("{} tunnel groups moved", status.groups_moved))?;
     }

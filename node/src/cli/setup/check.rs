@@ -6,7 +6,7 @@ use std::path::Path;
 
 use holdfast_api::frontend::human;
 use holdfast_api::listener::group_id;
-use holdfast_api::{Client, ClientError, ConfigOperation, ErrorCode, MemberReload, Reply, Request};
+use holdfast_api::{Client, ClientError, ConfigOperation, MemberReload, Reply, Request};
 use holdfast_cluster::limits::ROLLBACK_VERSION;
 use holdfast_config::{
     Config, LoadError, Location, PoolConfig, ValidationError, environment, is_host, stray_variables,
@@ -102,8 +102,6 @@ fn live_warnings(file: &Path, config: &Config) -> Vec<String> {
             errors.iter().map(refusal).chain(changes.effects).chain(lost).collect()
         }
         Ok(None) => Vec::new(),
-        // The node runs an older release.
-        Err(ClientError::Refused(error)) if error.code == ErrorCode::BadRequest => Vec::new(),
         Err(error) => vec![format!("the file was not tested against the running node: {error}")],
     }
 }

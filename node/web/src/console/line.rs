@@ -173,7 +173,7 @@ async fn series(
 
 /// When the measured fault of a session's line began, unless it is over.
 fn fault_start(session: &SessionInfo) -> Option<u64> {
-    let (_, trouble) = *session.diagnosis.as_ref()?.quality.as_ref()?.troubles().first()?;
+    let trouble = *session.diagnosis.as_ref()?.quality.as_ref()?.troubles().first()?;
     trouble.until_unix_s.is_none().then_some(trouble.measured.from_unix_s)
 }
 

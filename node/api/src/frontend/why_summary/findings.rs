@@ -82,12 +82,7 @@ pub(crate) fn check_session(session: &SessionInfo) -> Vec<DiagnosisFinding> {
             session.onward
         ))),
     }
-    match &session.diagnosis {
-        Some(diagnosis) => findings.extend(missing_nodes(diagnosis)),
-        None => findings.push(DiagnosisFinding::caveat(
-            "The node runs an older version that cannot diagnose sessions.".to_owned(),
-        )),
-    }
+    findings.extend(session.diagnosis.iter().flat_map(missing_nodes));
     findings
 }
 

@@ -138,9 +138,7 @@ fn line_quality(session: &SessionInfo) -> Option<&LineQuality> {
 fn rank_of_flapping(findings: &[DiagnosisFinding], report: &WhyReport) -> usize {
     let is_cut_off = |session: &SessionInfo| {
         line_quality(session).is_some_and(|line| {
-            line.troubles()
-                .iter()
-                .any(|(symptom, it)| *symptom == LineSymptom::Silence && it.until_unix_s.is_none())
+            line.troubles().iter().any(|it| it.symptom == LineSymptom::Silence && it.until_unix_s.is_none())
         }) || session
             .diagnosis
             .as_ref()

@@ -18,16 +18,16 @@ const BASELINE_MIN_S: u64 = 600;
 
 /// Reports the periods of trouble, the decisive one first. A period that has ended is not a fault.
 pub fn findings(line: &LineQuality, clock: LocalTimeFormatter) -> Vec<DiagnosisFinding> {
-    let finding = |(symptom, trouble): (LineSymptom, &Trouble)| {
+    let finding = |trouble: &Trouble| {
         let text = format!(
             "{} {}{}.{}{}",
-            observation(symptom, trouble, line),
+            observation(trouble, line),
             period(trouble, clock),
             other_lines(trouble),
             other_lacs(trouble),
             traffic(trouble)
         );
-        let (fault, remedy) = advice(symptom, trouble);
+        let (fault, remedy) = advice(trouble);
         match trouble.until_unix_s {
             Some(_) => DiagnosisFinding::caveat(text + " This is over."),
             None => DiagnosisFinding::fault(text, fault, remedy),
@@ -84,7 +84,7 @@ fn period(episode: &Trouble, clock: LocalTimeFormatter) -> String {
     }
 }
 
-fn observation(symptom: LineSymptom, Trouble { measured, .. }: &Trouble, line: &LineQuality) -> String {
+fn observation(Trouble { symptom, measured, .. }: &Trouble, line: &LineQuality) -> String {
     match symptom {
         LineSymptom::Silence => {
             format!("The line is silent: no answer to {}", human::count(measured.lost, "probe"))
@@ -116,13 +116,13 @@ fn other_lacs(trouble: &Trouble) -> String {
     let (affected, compared) = (trouble.affected_lacs, trouble.compared_lacs);
     let figures = format!(" Other LACs with the same symptom: {affected} of {compared} compared.");
     match trouble.party {
-        None | Some(FaultParty::Line | FaultParty::Traffic) => String::new(),
-        Some(FaultParty::Undecided) => {
+        FaultParty::Line | FaultParty::Traffic => String::new(),
+        FaultParty::Undecided => {
             " There are too few measurements of other lines to locate the fault.".to_owned()
         }
-        Some(FaultParty::Carrier) if compared == 0 => " There is no other LAC to compare with.".to_owned(),
-        Some(FaultParty::Carrier | FaultParty::Provider) => figures,
-        Some(FaultParty::CarrierOrProvider) => {
+        FaultParty::Carrier if compared == 0 => " There is no other LAC to compare with.".to_owned(),
+        FaultParty::Carrier | FaultParty::Provider => figures,
+        FaultParty::CarrierOrProvider => {
             figures + " There are too few measurements to tell whose network is at fault."
         }
     }
@@ -132,7 +132,7 @@ fn traffic(trouble: &Trouble) -> String {
     let rates = trouble.measured.rates();
     let [down, up] = rates.map(human::throughput);
     let carried = format!(" The line carried {down} down and {up} up");
-    match (trouble.party(), trouble.reached_bits_per_second) {
+    match (trouble.party, trouble.reached_bits_per_second) {
         (FaultParty::Traffic, Some(speed)) => {
             format!("{carried}, and is full at {}.", human::bit_rate(speed))
         }
@@ -143,9 +143,9 @@ fn traffic(trouble: &Trouble) -> String {
 }
 
 /// Where to look, and what to do.
-fn advice(symptom: LineSymptom, trouble: &Trouble) -> (&'static str, &'static str) {
+fn advice(trouble: &Trouble) -> (&'static str, &'static str) {
     use LineSymptom::{Latency, Load, Loss, Silence};
-    match (trouble.party(), symptom) {
+    match (trouble.party, trouble.symptom) {
         (FaultParty::Line | FaultParty::Undecided, Silence) if trouble.measured.up_bytes > 0 => (
             LINE,
             "The CPE still sends, so it receives nothing or has stopped answering LCP echoes. Restart the CPE.",
@@ -196,7 +196,7 @@ mod tests {
 
     fn shared_loss() -> Trouble {
         Trouble {
-            party: Some(FaultParty::Carrier),
+            party: FaultParty::Carrier,
             measured: Measurement { from_unix_s: 68_400, probes: 3_600, lost: 144, ..Measurement::default() },
             is_shared: true,
             other_lines: 300,
@@ -223,12 +223,5 @@ mod tests {
         assert_eq!(current.fault, CARRIER);
         let past = describe(Trouble { until_unix_s: Some(70_200), ..shared_loss() });
         assert!(past.text.starts_with("4 % loss from 19:00 to 19:30") && past.fault.is_empty(), "{past:?}");
-    }
-
-    #[test]
-    fn the_report_of_an_older_release_keeps_its_conclusion() {
-        for (is_shared, fault) in [(true, CARRIER), (false, LINE)] {
-            assert_eq!(describe(Trouble { party: None, is_shared, ..shared_loss() }).fault, fault);
-        }
     }
 }

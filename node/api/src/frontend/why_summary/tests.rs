@@ -289,8 +289,8 @@ fn a_mass_redial_explains_an_offline_subscriber_unless_the_login_was_rejected() 
 #[test]
 fn flapping_line_comes_before_the_latency_of_its_lac() {
     let slow = crate::Trouble {
-        symptom: Some(crate::LineSymptom::Latency),
-        party: Some(crate::FaultParty::Carrier),
+        symptom: crate::LineSymptom::Latency,
+        party: crate::FaultParty::Carrier,
         ..Default::default()
     };
     let quality = Some(Box::new(crate::LineQuality { delay: Some(slow), ..Default::default() }));

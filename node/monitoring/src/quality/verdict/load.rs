@@ -70,12 +70,12 @@ pub(super) fn follows_traffic(line: &LineRecord, episode: &Episode, baseline: Ba
 
 /// Lets the loss of a full line begin and end with the load, which shows far sooner than slight loss does.
 pub(super) fn align_loss(mut loss: Trouble, episode: &Episode, delay: Option<&Trouble>) -> Trouble {
-    let full = delay.filter(|it| it.party() == FaultParty::Traffic && it.until_unix_s.is_none());
+    let full = delay.filter(|it| it.party == FaultParty::Traffic && it.until_unix_s.is_none());
     match full {
         Some(full) if !loss.is_shared && episode.from_s >= full.measured.from_unix_s => {
             (loss.party, loss.reached_bits_per_second) = (full.party, full.reached_bits_per_second);
         }
-        None if loss.party() == FaultParty::Traffic && delay.is_some_and(|it| it.until_unix_s.is_some()) => {
+        None if loss.party == FaultParty::Traffic && delay.is_some_and(|it| it.until_unix_s.is_some()) => {
             loss.until_unix_s.get_or_insert(episode.compared.end() + BIN_S);
         }
         Some(_) | None => {}

@@ -22,7 +22,7 @@ fn evidence(line: LineRecord, neighbours: Vec<LineRecord>) -> Evidence {
 
 fn conclusion(evidence: &Evidence) -> (LineVerdict, Option<FaultParty>) {
     let found = verdict(evidence);
-    (found.verdict.unwrap(), found.troubles().first().map(|(_, it)| it.party()))
+    (found.verdict.unwrap(), found.troubles().first().map(|it| it.party))
 }
 
 #[test]

@@ -110,10 +110,9 @@ fn situation(seed: u64) -> (Network, LineVerdict) {
 
 fn score(network: &Network, expected: LineVerdict, found: &LineQuality) -> Score {
     let troubles = found.troubles();
-    let current = troubles.first().filter(|(_, it)| it.until_unix_s.is_none());
-    let has_symptom =
-        current.is_none_or(|(symptom, _)| *symptom == network.symptom || network.symptom == Load);
-    match (current.map(|(_, it)| it.party()), network.scope) {
+    let current = troubles.first().filter(|it| it.until_unix_s.is_none());
+    let has_symptom = current.is_none_or(|it| it.symptom == network.symptom || network.symptom == Load);
+    match (current.map(|it| it.party), network.scope) {
         (Some(FaultParty::Undecided), _)
         | (Some(FaultParty::CarrierOrProvider), Scope::Carrier | Scope::All) => Score::Undecided,
         (None, _) if found.verdict == Some(LineVerdict::TooFewMeasurements) => Score::Undecided,
