@@ -2,8 +2,8 @@ apiVersion: v2
 name: holdfast
 description: A high-availability L2TP Network Server (LNS) for internet providers, run as a cluster behind one anycast address
 type: application
-version: 0.4.0
-appVersion: "0.4.0"
+version: 0.5.0
+appVersion: "0.5.0"
 kubeVersion: ">=1.20.0-0"
 keywords: [l2tp, lns, ppp, isp, bgp, anycast]
 annotations:
