@@ -13,7 +13,7 @@ use holdfast_api::frontend::human;
 use holdfast_api::frontend::why_summary::LocalTimeFormatter;
 use holdfast_api::{Measurement, SeriesReport, TimelineEvent};
 use holdfast_telemetry::names;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use self::axis::{TimeAxis, round_up};
 pub(crate) use self::event_marks::Severity;
@@ -66,7 +66,7 @@ struct GraphPanel {
     /// The value at the top of the plot.
     top: f64,
     label: fn(f64) -> String,
-    shapes: Markup,
+    shapes: Html,
 }
 
 /// Draws the graph of a line or a LAC as inline SVG. It covers the last `seconds`, or the part of them that
@@ -76,7 +76,7 @@ pub(crate) fn quality(
     clock: LocalTimeFormatter,
     seconds: u64,
     marks: Marks<'_>,
-) -> Markup {
+) -> Html {
     let times =
         report.bins.iter().map(|bin| bin.from_unix_s).chain(marks.0.iter().map(|mark| mark.at_unix_s));
     let timeline = TimeAxis::new(clock, seconds, report.bin_seconds, times);
@@ -186,7 +186,7 @@ fn draw(
     tips: Vec<Option<String>>,
     (marks, events): Marks<'_>,
     label: &str,
-) -> Markup {
+) -> Html {
     let marks: Vec<_> = marks.iter().filter(|mark| mark.at_unix_s >= timeline.start()).collect();
     let bottom = panels.len() as u32 * (TITLE + PLOT);
     let height = height(panels.len(), row_height(&marks) + row_height(events));
@@ -212,7 +212,7 @@ fn draw(
     }
 }
 
-fn draw_panel(panel: &GraphPanel, columns: usize, ticks: &[(String, String)]) -> Markup {
+fn draw_panel(panel: &GraphPanel, columns: usize, ticks: &[(String, String)]) -> Html {
     html! {
         text y=(TITLE - 8) font-size="13" {
             @for (index, (name, Colour(class, colour))) in panel.legend.iter().enumerate() {
@@ -233,7 +233,7 @@ fn draw_panel(panel: &GraphPanel, columns: usize, ticks: &[(String, String)]) ->
     }
 }
 
-fn draw_mark(mark: &SessionEventMarker, x: &str, panels: usize) -> Markup {
+fn draw_mark(mark: &SessionEventMarker, x: &str, panels: usize) -> Html {
     let (Colour(class, colour), shape) = match mark.is_login {
         true => (GREEN, "m0 2l5 9h-10z"),
         false => (RED, "m0 12l5 -9h-10z"),
@@ -256,7 +256,7 @@ fn bars(
     top: f64,
     Colour(class, colour): Colour,
     opacity: f32,
-) -> Markup {
+) -> Html {
     let mut path = String::new();
     for (column, to) in to.iter().enumerate().filter_map(|(column, to)| Some((column, (*to)?))) {
         let from = from.get(column).copied().flatten().map_or(100.0, |from| y(from, top));
@@ -264,12 +264,12 @@ fn bars(
             let _ = write!(path, "M{column} {from:.1}V{:.1}h1V{from:.1}z", y(to, top).min(from - 1.0));
         }
     }
-    html! { path.fill.(class) d=(PreEscaped(path)) fill=(colour) fill-opacity=(opacity) {} }
+    html! { path.fill.(class) d=(Html::from_already_escaped(path)) fill=(colour) fill-opacity=(opacity) {} }
 }
 
 /// Draws a step line, with gaps where nothing was measured. The upload is dashed, so that it differs from the
 /// download by more than colour.
-fn steps(values: &[Option<f64>], top: f64, Colour(class, colour): Colour) -> Markup {
+fn steps(values: &[Option<f64>], top: f64, Colour(class, colour): Colour) -> Html {
     let mut path = String::new();
     for (column, value) in values.iter().enumerate() {
         let is_joined = column > 0 && values[column - 1].is_some();
@@ -279,7 +279,7 @@ fn steps(values: &[Option<f64>], top: f64, Colour(class, colour): Colour) -> Mar
             None => Ok(()),
         };
     }
-    html! { path.line.(class) d=(PreEscaped(path)) fill="none" stroke=(colour) stroke-width="1.5" stroke-dasharray=[(class == VIOLET.0).then_some("4 3")] vector-effect="non-scaling-stroke" {} }
+    html! { path.line.(class) d=(Html::from_already_escaped(path)) fill="none" stroke=(colour) stroke-width="1.5" stroke-dasharray=[(class == VIOLET.0).then_some("4 3")] vector-effect="non-scaling-stroke" {} }
 }
 
 /// Maps a value to a y coordinate from 1 (top) to 99 (bottom), so that a line at either edge is not clipped.

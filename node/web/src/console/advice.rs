@@ -1,6 +1,6 @@
 //! Turns the commands that a text names into links, because the console's users have no shell.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Each command that has a page: how a text names it, the words for the link, and its target.
 const PAGES: [(&str, &str, &str); 7] = [
@@ -14,7 +14,7 @@ const PAGES: [(&str, &str, &str); 7] = [
 ];
 
 /// `subject` is the URL of the page of the line or LAC that the text is about, or empty on that page.
-pub(super) fn linked(text: &str, subject: &str) -> Markup {
+pub(super) fn linked(text: &str, subject: &str) -> Html {
     let (mut rest, mut parts) = (text, Vec::new());
     while let Some((at, page)) = PAGES.iter().filter_map(|page| Some((rest.find(page.0)?, page))).min() {
         let (command, words, target) = *page;

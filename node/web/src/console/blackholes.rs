@@ -3,7 +3,7 @@
 use axum::response::Redirect;
 use holdfast_api::SessionInfo;
 use ipnet::IpNet;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::layout::PageLayout;
@@ -40,7 +40,7 @@ pub(super) async fn change(
     Ok(Redirect::to(login::safe_redirect_target(&form.next)))
 }
 
-pub(super) fn form(session: &SessionInfo, frame: &PageLayout, page: &str) -> Markup {
+pub(super) fn form(session: &SessionInfo, frame: &PageLayout, page: &str) -> Html {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let target = diagnosis
         .flood

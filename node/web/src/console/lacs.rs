@@ -6,7 +6,7 @@ use holdfast_api::frontend::human;
 use holdfast_api::{LacInfo, QualityQueryTarget, Service, WorstLine};
 use holdfast_monitoring::history::outages::GoneLac;
 use holdfast_telemetry::names;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::{Page, PageLayout};
 use super::parameters::{Paging, Parameters};
@@ -111,7 +111,7 @@ pub(super) fn matches(lac: &LacInfo, searched: &str) -> bool {
     lac.address == searched || lac.profile == searched || folded(&lac.host_name).contains(&folded(searched))
 }
 
-pub(crate) fn table_of(lacs: &[LacInfo]) -> Markup {
+pub(crate) fn table_of(lacs: &[LacInfo]) -> Html {
     let columns = [
         Text("LAC"),
         MoreText("Address"),
@@ -139,7 +139,7 @@ pub(crate) fn table_of(lacs: &[LacInfo]) -> Markup {
     html! { @if lacs.is_empty() { p.empty { "No LAC is connected." } } @else { (table(columns, lacs.iter().map(row))) } }
 }
 
-fn gone_table(lacs: &[GoneLac], frame: &PageLayout) -> Markup {
+fn gone_table(lacs: &[GoneLac], frame: &PageLayout) -> Html {
     let rows = lacs.iter().take(LACS_PER_PAGE).map(|lac| {
         [
             link(&url_of(&lac.host_name, &lac.address), first_non_empty(&[&lac.host_name, &lac.address])),
@@ -154,7 +154,7 @@ fn gone_table(lacs: &[GoneLac], frame: &PageLayout) -> Markup {
     }
 }
 
-fn worst_lines(lines: &[WorstLine]) -> Markup {
+fn worst_lines(lines: &[WorstLine]) -> Html {
     let columns = [
         Text("User"),
         MoreText("Line"),

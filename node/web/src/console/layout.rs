@@ -5,12 +5,12 @@ use std::sync::{Arc, LazyLock};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::Html;
+use axum::response;
 use holdfast_api::frontend::why_summary::LocalTimeFormatter;
 use holdfast_api::{ApiError, ErrorCode, ShowsSubscribers};
 use holdfast_config::Role;
 use holdfast_telemetry::names::printable;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use time::UtcOffset;
 
 use super::widgets::sentence;
@@ -25,7 +25,7 @@ const ZONE_COOKIE: &str = "holdfast_utc_offset";
 static ASSET_DIGEST: LazyLock<String> =
     LazyLock::new(|| credentials::sha256(&ASSETS.map(|(_, _, content)| content).concat())[..12].to_owned());
 
-pub(super) type Page = (StatusCode, Html<String>);
+pub(super) type Page = (StatusCode, response::Html<String>);
 
 /// The context for rendering a page: the operator's account and time zone, and the navigation state.
 #[derive(Debug)]
@@ -119,13 +119,13 @@ impl PageLayout {
     }
 
     /// Returns the hidden CSRF field, which every POST form must contain.
-    pub(crate) fn csrf_field(&self) -> Markup {
+    pub(crate) fn csrf_field(&self) -> Html {
         html! { input type="hidden" name=(CSRF_FIELD) value=[self.caller.as_ref().map(|caller| &caller.csrf_token)]; }
     }
 
     /// Renders a complete HTML document. The console's script refreshes the elements of `content` that have
     /// an ID and the attribute `data-live`.
-    pub(crate) fn page(&self, title: &str, content: Markup) -> Page {
+    pub(crate) fn page(&self, title: &str, content: Html) -> Page {
         let [style, script, icon] = ASSETS.map(|(path, ..)| format!("{path}?{}", *ASSET_DIGEST));
         let page = html! {
             (DOCTYPE)
@@ -153,7 +153,7 @@ impl PageLayout {
         };
         (
             if self.errors.is_empty() { StatusCode::OK } else { StatusCode::BAD_REQUEST },
-            Html(page.into_string()),
+            response::Html(page.into_string()),
         )
     }
 
@@ -171,7 +171,7 @@ impl PageLayout {
         self.page(title, content)
     }
 
-    fn header(&self, icon: &str) -> Markup {
+    fn header(&self, icon: &str) -> Html {
         html! {
             header {
                 a.brand href="/" { img src=(icon) alt="" width="24" height="24"; "Holdfast" }
@@ -198,7 +198,7 @@ impl PageLayout {
         }
     }
 
-    fn footer(&self) -> Markup {
+    fn footer(&self) -> Html {
         let (hours, minutes, _) = self.clock.offset.as_hms();
         let zone = format!(
             "UTC{}{:02}:{:02}",

@@ -13,7 +13,7 @@ use holdfast_api::{
 };
 use holdfast_config::Role;
 use holdfast_telemetry::names::printable;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::layout::{Page, PageLayout};
@@ -191,7 +191,7 @@ fn lac_of(report: &WhyReport, session: Option<&SessionInfo>) -> String {
     session.map(|it| lacs::full_name(&it.lac, &it.lac_address)).or_else(past).unwrap_or_default()
 }
 
-fn summary_card(Explanation { story, report }: &Explanation) -> Markup {
+fn summary_card(Explanation { story, report }: &Explanation) -> Html {
     let is_up = report.sessions.iter().any(is_online)
         || report.site.as_ref().is_some_and(|site| site.state == "called");
     let (tone, state) = match () {
@@ -219,7 +219,7 @@ fn summary_card(Explanation { story, report }: &Explanation) -> Markup {
 }
 
 /// Shows the lines of a customer that has several.
-fn lines_card(lines: &[CustomerLine]) -> Markup {
+fn lines_card(lines: &[CustomerLine]) -> Html {
     let row = |line: &CustomerLine| {
         let colour = match line.role {
             LineRole::Active => StatusColour::Good,
@@ -271,7 +271,7 @@ fn marks(report: &WhyReport, clock: LocalTimeFormatter) -> Vec<SessionEventMarke
     current.chain(past.flatten()).collect()
 }
 
-fn session_card(session: &SessionInfo, report: &WhyReport, frame: &PageLayout, page: &str) -> Markup {
+fn session_card(session: &SessionInfo, report: &WhyReport, frame: &PageLayout, page: &str) -> Html {
     let ids = format!("{}/{}", session.tunnel_id, session.session_id);
     let lines = session_details::lines(session);
     // A line without a label continues the one before it.
@@ -305,7 +305,7 @@ fn session_card(session: &SessionInfo, report: &WhyReport, frame: &PageLayout, p
     }
 }
 
-fn disconnect_form(session: &SessionInfo, ids: &str, frame: &PageLayout, page: &str) -> Markup {
+fn disconnect_form(session: &SessionInfo, ids: &str, frame: &PageLayout, page: &str) -> Html {
     html! {
         details.confirm {
             summary { "Disconnect…" }
@@ -322,7 +322,7 @@ fn disconnect_form(session: &SessionInfo, ids: &str, frame: &PageLayout, page: &
     }
 }
 
-fn past_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Markup {
+fn past_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Html {
     let columns = [
         Text("Ended"),
         Number("Online"),

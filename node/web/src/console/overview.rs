@@ -5,7 +5,7 @@ use holdfast_api::{
     ClusterOperation, ClusterStatus, ConditionCode, LacInfo, NodeStatus, Service, StateCount, StatusReport,
     TimelineQuery, TimelineSample,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::{Page, PageLayout};
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
@@ -82,7 +82,7 @@ fn totals(
     cluster: Option<&ClusterStatus>,
     lacs: &[LacInfo],
     traffic: Option<&TimelineSample>,
-) -> Markup {
+) -> Html {
     let count = |counts: &[StateCount], states: &[&str]| -> u64 {
         counts.iter().filter(|it| states.contains(&it.state.as_str())).map(|it| it.count).sum()
     };
@@ -125,7 +125,7 @@ fn totals(
     ])
 }
 
-fn nodes(cluster: &ClusterStatus) -> Markup {
+fn nodes(cluster: &ClusterStatus) -> Html {
     let columns = [
         Text("Node"),
         Text("State"),
@@ -168,11 +168,11 @@ fn nodes(cluster: &ClusterStatus) -> Markup {
     table(columns, cluster.serving().iter().map(row))
 }
 
-fn meter(percent: f64) -> Markup {
+fn meter(percent: f64) -> Html {
     html! { meter max="100" low="80" high="95" optimum="0" value=(format!("{percent:.1}")) aria-label="Percent in use" {} }
 }
 
-fn aggregates(status: &StatusReport) -> Markup {
+fn aggregates(status: &StatusReport) -> Html {
     let rows = status.aggregates.iter().flat_map(aggregates::rows).map(|row| {
         let meter = row.percent.map(meter).unwrap_or_default();
         [
@@ -186,7 +186,7 @@ fn aggregates(status: &StatusReport) -> Markup {
     table([Text("Aggregate"), MoreText("Use"), Number("In use"), MoreNumber("Limit"), Text("State")], rows)
 }
 
-fn pools(status: &StatusReport) -> Markup {
+fn pools(status: &StatusReport) -> Html {
     let addresses = status.pools.iter().map(|pool| (&pool.name, "IPv4", pool.in_use, pool.size));
     let prefixes = status.prefix_pools.iter();
     let prefixes = prefixes.map(|pool| {
@@ -202,7 +202,7 @@ fn pools(status: &StatusReport) -> Markup {
     }
 }
 
-fn radius(status: &StatusReport) -> Markup {
+fn radius(status: &StatusReport) -> Html {
     let rows = status.radius.iter().map(|server| {
         let tone = match server.state.as_str() {
             "alive" => StatusColour::Good,

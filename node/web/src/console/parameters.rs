@@ -2,7 +2,7 @@
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::url;
 use crate::access_control;
@@ -58,7 +58,7 @@ impl Paging {
     }
 
     /// Says which rows are shown, and links to the pages before and after.
-    pub(super) fn links(self, path: &str, parameters: &[(&str, &str)]) -> Markup {
+    pub(super) fn links(self, path: &str, parameters: &[(&str, &str)]) -> Html {
         let (rows, to) =
             (self.rows(), |skip: usize| url(path, &[parameters, &[("skip", &skip.to_string())]].concat()));
         html! {

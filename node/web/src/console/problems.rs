@@ -5,7 +5,7 @@ use holdfast_api::frontend::human;
 use holdfast_api::frontend::problem_groups::{self, ReportedProblem};
 use holdfast_api::{Condition, ConditionCode as Code, Service};
 use holdfast_config::Role;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::layout::PageLayout;
@@ -43,7 +43,7 @@ pub(crate) async fn dismiss(
     Ok(Redirect::to("/"))
 }
 
-pub(crate) fn list(problems: &[Condition], service: Service, frame: &PageLayout) -> Markup {
+pub(crate) fn list(problems: &[Condition], service: Service, frame: &PageLayout) -> Html {
     let mut groups = problem_groups::by_cause(problems);
     // The largest outage comes first, so that it is never collapsed.
     groups.sort_by_key(|group| std::cmp::Reverse(group.iter().map(|it| it.condition.subscribers).max()));
@@ -66,7 +66,7 @@ pub(crate) fn list(problems: &[Condition], service: Service, frame: &PageLayout)
     }
 }
 
-fn problem(cause: &ReportedProblem<'_>, consequences: &[ReportedProblem<'_>], frame: &PageLayout) -> Markup {
+fn problem(cause: &ReportedProblem<'_>, consequences: &[ReportedProblem<'_>], frame: &PageLayout) -> Html {
     let Condition { code, subject, text, .. } = cause.condition;
     let (clock, since) = (frame.clock, cause.condition.since_unix_s);
     let nodes = Vec::from_iter(cause.nodes.iter().map(u64::to_string));
@@ -90,7 +90,7 @@ fn problem(cause: &ReportedProblem<'_>, consequences: &[ReportedProblem<'_>], fr
     }
 }
 
-fn dismiss_form(problem: &Condition, frame: &PageLayout) -> Markup {
+fn dismiss_form(problem: &Condition, frame: &PageLayout) -> Html {
     html! {
         details.confirm {
             summary { "Dismiss…" }

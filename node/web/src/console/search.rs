@@ -7,7 +7,7 @@ use holdfast_api::frontend::why_summary::{Explanation, LocalTimeFormatter};
 use holdfast_api::{Subscriber, TunnelOrSessionId, WhyReport};
 use holdfast_daemon::queries::web_queries::SEARCH_PAGE;
 use holdfast_telemetry::names::printable;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::PageLayout;
 use super::parameters::{Paging, Parameters};
@@ -81,7 +81,7 @@ pub(super) fn subscribers(
     searched: &str,
     skip: usize,
     clock: LocalTimeFormatter,
-) -> Markup {
+) -> Html {
     let row = |it: &Subscriber| {
         let last = it.over_unix_s.map(|over| format!("{}: {}", clock.at(over), sentence(&it.cause)));
         let line = first_non_empty(&[&it.circuit_id, &it.remote_id]);

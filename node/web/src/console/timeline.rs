@@ -6,7 +6,7 @@ use holdfast_api::frontend::why_summary::LocalTimeFormatter;
 use holdfast_api::{ErrorCode, EventKind, TimelineEvent, TimelineQuery};
 use holdfast_telemetry::dates;
 use holdfast_telemetry::names::printable;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::{Page, PageLayout};
 use super::parameters::Parameters;
@@ -70,7 +70,7 @@ impl Selection<'_> {
     }
 
     /// Links to the periods before and after this one.
-    fn neighbours(&self, query: &TimelineQuery, now_s: u64) -> Markup {
+    fn neighbours(&self, query: &TimelineQuery, now_s: u64) -> Html {
         let later =
             query.until_unix_s.filter(|until| *until < now_s).map(|until| 2 * until - query.since_unix_s);
         let later = later.map(|until| Some(until).filter(|until| self.at.is_some() || *until < now_s));
@@ -164,7 +164,7 @@ fn parse_moment(text: &str, clock: LocalTimeFormatter) -> Result<Option<u64>> {
     }
 }
 
-fn form(at: Option<u64>, kind: &str, period: &GraphPeriod, clock: LocalTimeFormatter) -> Markup {
+fn form(at: Option<u64>, kind: &str, period: &GraphPeriod, clock: LocalTimeFormatter) -> Html {
     let at = at.map(|at| dates::format_unix_s(at - at % 60, |_| clock.offset).replace(' ', "T"));
     html! {
         form.filter action="/timeline" {
@@ -179,7 +179,7 @@ fn form(at: Option<u64>, kind: &str, period: &GraphPeriod, clock: LocalTimeForma
 }
 
 /// Lists the events, the newest first.
-fn events(events: &[TimelineEvent], clock: LocalTimeFormatter) -> Markup {
+fn events(events: &[TimelineEvent], clock: LocalTimeFormatter) -> Html {
     let row = |event: &TimelineEvent| {
         let tone = match Severity::of(event) {
             Severity::Fault => StatusColour::Bad,

@@ -5,7 +5,7 @@ use holdfast_api::frontend::why_summary::LocalTimeFormatter;
 use holdfast_api::{Measurement, SeriesReport, TimelineEvent};
 use holdfast_config::Role;
 use holdfast_telemetry::names::printable;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::PageLayout;
 use super::url;
@@ -53,7 +53,7 @@ impl StatusColour {
         }
     }
 
-    pub(super) fn badge(self, text: &str) -> Markup {
+    pub(super) fn badge(self, text: &str) -> Html {
         html! { span.badge.(self.class()) { (text) } }
     }
 }
@@ -86,16 +86,13 @@ impl Default for GraphPeriod {
 }
 
 /// Renders a section with a heading. The console's script refreshes it periodically.
-pub(super) fn card(id: &str, heading: &str, content: Markup) -> Markup {
+pub(super) fn card(id: &str, heading: &str, content: Html) -> Html {
     html! { section.card #(id) data-live aria-labelledby={ (id) "-heading" } { h2 #{ (id) "-heading" } { (heading) } (content) } }
 }
 
 /// Renders a table. The first cell of each row is the row's header.
-pub(super) fn table<const N: usize>(
-    columns: [Column; N],
-    rows: impl IntoIterator<Item = [Markup; N]>,
-) -> Markup {
-    let (columns, dash) = (columns.map(Column::parts), text(""));
+pub(super) fn table<const N: usize>(columns: [Column; N], rows: impl IntoIterator<Item = [Html; N]>) -> Html {
+    let (columns, dash) = (columns.map(Column::parts), text("").into_string());
     let is_more = |class: Option<&str>| class.is_some_and(|class| class.ends_with("more"));
     html! {
         div.table {
@@ -108,7 +105,7 @@ pub(super) fn table<const N: usize>(
                                 @if index == 0 { th scope="row" class=[class] { (cell) } } @else { td class=[class] { (cell) } }
                             }
                         }
-                        @let more = row.iter().zip(columns).filter(|(cell, (_, class))| is_more(*class) && cell.0 != dash.0);
+                        @let more = row.iter().zip(columns).filter(|(cell, (_, class))| is_more(*class) && Html::clone(cell).into_string() != dash);
                         tr.rest { td colspan=(N) { @for (cell, (name, _)) in more { span { small { (name) } " " (cell) } " " } } }
                     }
                 }
@@ -118,17 +115,17 @@ pub(super) fn table<const N: usize>(
 }
 
 /// Renders key numbers in large type, each with its name and a remark.
-pub(crate) fn stat_tiles<const N: usize>(stats: [(&str, String, String); N]) -> Markup {
+pub(crate) fn stat_tiles<const N: usize>(stats: [(&str, String, String); N]) -> Html {
     html! { dl.figures { @for (name, value, remark) in stats { div { dt { (name) } dd { strong { (value) } " " small { (remark) } } } } } }
 }
 
 /// Renders untrusted text safely, or a dash if it is empty.
-pub(super) fn text(text: &str) -> Markup {
+pub(super) fn text(text: &str) -> Html {
     html! { @if text.is_empty() { span.quiet { "–" } } @else { bdi { (printable(text)) } } }
 }
 
 /// Shows the state of a session or of a subscriber.
-pub(super) fn state_badge(state: &str, is_unverified: bool) -> Markup {
+pub(super) fn state_badge(state: &str, is_unverified: bool) -> Html {
     match state {
         "online" | "open" if is_unverified => StatusColour::Doubtful.badge("unverified"),
         "online" | "open" | "forwarded" => StatusColour::Good.badge("online"),
@@ -139,7 +136,7 @@ pub(super) fn state_badge(state: &str, is_unverified: bool) -> Markup {
 }
 
 /// Renders the card of a trace. `parameters` select its calls.
-pub(super) fn trace_card(frame: &PageLayout, parameters: &[(&str, &str)], whose: &str) -> Markup {
+pub(super) fn trace_card(frame: &PageLayout, parameters: &[(&str, &str)], whose: &str) -> Html {
     let stream = url("/api/v1/trace", &[parameters, &[("exact", "true")]].concat());
     html! {
         section.card aria-labelledby="trace-heading" {
@@ -156,15 +153,15 @@ pub(super) fn trace_card(frame: &PageLayout, parameters: &[(&str, &str)], whose:
     }
 }
 
-pub(super) fn link(url: &str, name: &str) -> Markup {
+pub(super) fn link(url: &str, name: &str) -> Html {
     html! { a href=(url) { (text(name)) } }
 }
 
-pub(crate) fn value_or_dash<T>(value: Option<T>, format: fn(T) -> String) -> Markup {
+pub(crate) fn value_or_dash<T>(value: Option<T>, format: fn(T) -> String) -> Html {
     text(&value.map(format).unwrap_or_default())
 }
 
-pub(super) fn loss(percent: Option<f64>) -> Markup {
+pub(super) fn loss(percent: Option<f64>) -> Html {
     html! { span.alarming[percent >= Some(1.0)] { (value_or_dash(percent, human::percent)) } }
 }
 
@@ -177,7 +174,7 @@ pub(super) fn sentence(message: &str) -> String {
 }
 
 /// Explains the marks of the timeline's events.
-pub(crate) fn event_legend() -> Markup {
+pub(crate) fn event_legend() -> Html {
     html! {
         span { span.loss aria-hidden="true" { "◆ " } "Fault or mass disconnect" }
         span { span.down aria-hidden="true" { "● " } "Problem cleared" }
@@ -199,7 +196,7 @@ pub(crate) struct GraphCard<'a> {
 }
 
 impl GraphCard<'_> {
-    pub(super) fn draw(&self, clock: LocalTimeFormatter) -> Markup {
+    pub(super) fn draw(&self, clock: LocalTimeFormatter) -> Html {
         let with_period =
             |path, parameters: &[(&str, &str)], last| url(path, &[parameters, &[("last", last)]].concat());
         let offset = clock.offset.whole_minutes().to_string();
@@ -234,7 +231,7 @@ impl GraphCard<'_> {
     }
 }
 
-fn summary(all: &Measurement) -> Markup {
+fn summary(all: &Measurement) -> Html {
     let or_dash = |value: Option<String>| value.unwrap_or_else(|| "–".to_owned());
     let range = all.latency_min_us.zip(all.latency_max_us);
     let range =

@@ -3,7 +3,7 @@
 use holdfast_api::frontend::timeline;
 use holdfast_api::{EventKind, TimelineEvent};
 use holdfast_telemetry::names;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::axis::TimeAxis;
 use super::{Colour, GREEN, GREY, PLOT, RED, TITLE};
@@ -40,13 +40,13 @@ impl Severity {
 }
 
 /// Draws the marks in a row that begins at `y`. The events must be sorted by time.
-pub(super) fn draw(axis: &TimeAxis, events: &[TimelineEvent], panels: u32, y: u32) -> Markup {
+pub(super) fn draw(axis: &TimeAxis, events: &[TimelineEvent], panels: u32, y: u32) -> Html {
     let place = |event: &TimelineEvent| axis.place(event.at_unix_s, PLACES);
     let groups = events.chunk_by(|one, next| place(one) == place(next));
     html! { @for group in groups.filter(|group| place(&group[0]).is_some()) { (mark(axis, group, panels, y)) } }
 }
 
-fn mark(axis: &TimeAxis, group: &[TimelineEvent], panels: u32, y: u32) -> Markup {
+fn mark(axis: &TimeAxis, group: &[TimelineEvent], panels: u32, y: u32) -> Html {
     let mut group = Vec::from_iter(group);
     group.sort_by_key(|event| Severity::of(event));
     let (main, severity) = (group[0], Severity::of(group[0]));

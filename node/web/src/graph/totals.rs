@@ -3,7 +3,7 @@
 use holdfast_api::frontend::human;
 use holdfast_api::frontend::why_summary::LocalTimeFormatter;
 use holdfast_api::{TimelineQuery, TimelineReport, TimelineSample};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::axis::{TimeAxis, round_up};
 use super::{BLUE, ColumnValues, GraphPanel, TEXT, bars, draw, highest, rates, steps};
@@ -11,7 +11,7 @@ use super::{BLUE, ColumnValues, GraphPanel, TEXT, bars, draw, highest, rates, st
 type Columns = [Option<TimelineSample>];
 
 /// Draws the number of sessions, for the report that `query` has returned.
-pub(crate) fn sessions(report: &TimelineReport, query: &TimelineQuery, clock: LocalTimeFormatter) -> Markup {
+pub(crate) fn sessions(report: &TimelineReport, query: &TimelineQuery, clock: LocalTimeFormatter) -> Html {
     graph(report, query, clock, &[session_panel])
 }
 
@@ -20,7 +20,7 @@ pub(crate) fn sessions_and_traffic(
     report: &TimelineReport,
     query: &TimelineQuery,
     clock: LocalTimeFormatter,
-) -> Markup {
+) -> Html {
     graph(report, query, clock, &[session_panel, traffic_panel])
 }
 
@@ -29,7 +29,7 @@ fn graph(
     query: &TimelineQuery,
     clock: LocalTimeFormatter,
     panels: &[fn(&Columns) -> GraphPanel],
-) -> Markup {
+) -> Html {
     let end_s = query.until_unix_s.unwrap_or(u64::MAX).min(report.now_unix_s);
     let times =
         report.samples.iter().map(|it| it.from_unix_s).chain(report.events.iter().map(|it| it.at_unix_s));
