@@ -134,19 +134,22 @@ impl Worker {
         let (table, is_uncertain) = (&self.table, !self.forwards || has_own_loss);
         let lines = self.probing.schedule.next_due::<VISITS_PER_ROUND>(round).map(|it| {
             let (ids, line) = it?;
-            if line.skip_visit(table.tunnel(ids.0.get())?.shared.plan()) {
-                return None;
-            }
-            Some((ids, line, table.find_session(ids.0.get(), ids.1.get())?))
+            (!line.skip_visit(table.tunnel(ids.0.get())?.shared.plan())).then_some((ids, line))
         });
-        // Prefetch the lines, which drop out of the CPU cache within a second. The cache misses overlap in
-        // this loop, but would be serialized between atomic updates.
-        for (_, _, index) in lines.iter().flatten() {
-            table.session(*index).shared.fetch_for_probe();
+        // A line drops out of the CPU cache within a second. Each of these short loops makes one step of the lookup
+        // for all lines, so that their cache misses overlap.
+        let indexes = lines.each_ref().map(|it| {
+            let ((tunnel, session), _) = it.as_ref()?;
+            table.find_session(tunnel.get(), session.get())
+        });
+        let states = indexes.map(|index| Some(&*table.session(index?).shared));
+        for shared in states.into_iter().flatten() {
+            shared.fetch_for_probe();
             self.probing.active_at = self.now;
         }
+        let mut indexes = indexes.into_iter();
         lines.map(|it| {
-            let (ids, line, index) = it?;
+            let ((ids, line), index) = it.zip(indexes.next()?)?;
             let session = table.session(index);
             let (shared, plan) = (&session.shared, table.tunnel_of(session).shared.plan());
             if is_uncertain {
@@ -229,14 +232,16 @@ impl Worker {
         is_keepalive || is_for_actor
     }
 
-    /// Charges the probe replies' share of the batch's processing time to the probing CPU budget.
-    pub(super) fn finish_probe_replies(&mut self, datagrams: usize) {
-        if let replies @ 1.. = std::mem::take(&mut self.probing.replies) {
+    /// Charges the probe replies' share of the batch's processing time to the probing CPU budget, and returns their number.
+    pub(super) fn finish_probe_replies(&mut self, datagrams: usize) -> usize {
+        let replies = std::mem::take(&mut self.probing.replies);
+        if replies > 0 {
             let end = clock::since_boot();
             let time =
                 end.saturating_sub(std::mem::replace(&mut self.probing.charged_until, end).max(self.now));
             self.shard.counters.count_probing(time * replies / replies.max(datagrams as u32));
         }
+        replies as usize
     }
 
     /// Forwards a reply to the node that sent the probe. Returns false if that node is not a live member. The

@@ -1,7 +1,7 @@
-//! Pauses the polling of an L2TP socket that receives only control messages while the control thread is busy.
+//! Pauses the polling of an L2TP socket whose messages are not worth one wake-up of the packet thread each.
 //!
-//! Waking the packet thread for each of these messages gains nothing, because they would then wait in the
-//! control thread's queue. A socket whose last batch contained subscriber data is never paused.
+//! Those are control messages while the control thread is busy, because they would only wait in its queue, and the
+//! replies to thousands of line probes. A socket whose last batch contained subscriber data is never paused.
 
 use std::time::Duration;
 
@@ -17,15 +17,24 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(10);
 /// A pause above [`PAUSE_MIN`] needs this long without subscriber data, so that it cannot delay a voice call.
 const QUIET_TIME: Duration = Duration::from_millis(100);
+/// The pause after a batch of probe replies. On average, half of it adds to a line's measured latency.
+const REPLY_PAUSE: Duration = Duration::from_micros(500);
+/// With fewer probe replies per second, that pause would collect too few of them to save a wake-up.
+const REPLIES_PER_SECOND_MIN: usize = 5_000;
 
 /// Decides which L2TP socket to leave out of the next poll(2).
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct L2tpSocketPause {
     length: Duration,
+    is_control_busy: bool,
     /// The number of datagrams in the current receive batch that were passed to the control thread.
     control: usize,
-    paused: Option<usize>,
-    /// No pause begins before this time since boot.
+    /// The socket, and the length of its pause.
+    paused: Option<(usize, Duration)>,
+    /// The probe replies of the previous second, and of the second `replies_at_s`.
+    replies: [usize; 2],
+    replies_at_s: u64,
+    /// No pause for control messages begins before this time since boot.
     not_before: Duration,
 }
 
@@ -33,28 +42,48 @@ impl L2tpSocketPause {
     pub(super) fn new(packet_threads: usize, control_threads: usize) -> Self {
         let per_control_thread = packet_threads.div_ceil(control_threads.max(1)) as u32;
         let length = (PAUSE_PER_THREAD * per_control_thread).clamp(PAUSE_MIN, PAUSE_MAX);
-        Self { length, control: 0, paused: None, not_before: Duration::ZERO }
+        Self { length, ..Self::default() }
     }
 
     /// Starts a receive batch, and returns whether the control thread is busy. `queued` is the length of its
     /// queue.
     pub(super) fn begin_batch(&mut self, queued: usize) -> bool {
-        (self.control, self.paused) = (0, None);
-        queued >= BUSY_MESSAGES
+        (self.control, self.paused, self.is_control_busy) = (0, None, queued >= BUSY_MESSAGES);
+        self.is_control_busy
     }
 
     pub(super) fn note_control(&mut self) {
         self.control += 1;
     }
 
-    /// Ends a batch of this many datagrams. `pausable` is its socket, if that is now empty and the control thread is
-    /// busy.
-    pub(super) fn end_batch(&mut self, now: Duration, datagrams: usize, pausable: Option<usize>) {
-        if datagrams == self.control {
-            self.paused = pausable.filter(|_| now >= self.not_before);
-        } else if self.length > PAUSE_MIN {
-            self.not_before = now + QUIET_TIME;
+    /// Ends a batch of `datagrams`, of which `replies` answered probes. `emptied` is its socket, if that is now empty.
+    pub(super) fn end_batch(
+        &mut self,
+        now: Duration,
+        datagrams: usize,
+        replies: usize,
+        emptied: Option<usize>,
+    ) {
+        let has_many_replies = self.count_replies(now, replies) >= REPLIES_PER_SECOND_MIN;
+        let length = if datagrams == self.control {
+            (self.is_control_busy && now >= self.not_before).then_some(self.length)
+        } else {
+            if self.length > PAUSE_MIN {
+                self.not_before = now + QUIET_TIME;
+            }
+            (has_many_replies && datagrams <= self.control + replies).then_some(REPLY_PAUSE)
+        };
+        self.paused = emptied.zip(length);
+    }
+
+    /// Returns the probe replies of the previous second.
+    fn count_replies(&mut self, now: Duration, replies: usize) -> usize {
+        match now.as_secs().wrapping_sub(std::mem::replace(&mut self.replies_at_s, now.as_secs())) {
+            0 => self.replies[1] += replies,
+            1 => self.replies = [self.replies[1], replies],
+            _ => self.replies = [0, replies],
         }
+        self.replies[0]
     }
 
     /// Leaves the paused socket out of the next poll(2), and returns the maximum timeout for that call.
@@ -62,9 +91,9 @@ impl L2tpSocketPause {
     pub(super) fn prepare_wait(&mut self, poller: &mut Poller, sockets: &[usize]) -> Duration {
         let paused = self.paused.take();
         for (socket, index) in sockets.iter().enumerate() {
-            poller.set_paused(*index, paused == Some(socket));
+            poller.set_paused(*index, paused.is_some_and(|(paused, _)| paused == socket));
         }
-        paused.map_or(Duration::MAX, |_| self.length)
+        paused.map_or(Duration::MAX, |(_, length)| length)
     }
 }
 
@@ -78,7 +107,7 @@ mod tests {
         if is_control {
             pause.note_control();
         }
-        pause.end_batch(Duration::from_millis(now_ms), 1, Some(0));
+        pause.end_batch(Duration::from_millis(now_ms), 1, 0, Some(0));
         let timeout = pause.prepare_wait(&mut Poller::default(), &[]);
         (timeout != Duration::MAX).then_some(timeout.as_millis())
     }
@@ -88,6 +117,23 @@ mod tests {
         let pauses = [(1, 1), (8, 4), (16, 4), (64, 4), (64, 2)]
             .map(|(packet, control)| pause_after(&mut L2tpSocketPause::new(packet, control), 0, true));
         assert_eq!(pauses, [1, 1, 2, 8, 10].map(Some));
+    }
+
+    #[test]
+    fn only_frequent_probe_replies_without_subscriber_data_pause_an_empty_socket() {
+        let mut pause = L2tpSocketPause::new(2, 1);
+        let mut is_paused_after = |second, datagrams, replies, emptied| {
+            assert!(!pause.begin_batch(0));
+            pause.end_batch(Duration::from_secs(second), datagrams, replies, emptied);
+            pause.prepare_wait(&mut Poller::default(), &[]) == REPLY_PAUSE
+        };
+        let many = REPLIES_PER_SECOND_MIN;
+        assert!(!is_paused_after(1, many - 1, many - 1, Some(0)));
+        assert!(!is_paused_after(2, many, many, Some(0)), "too few in the previous second");
+        assert!(is_paused_after(3, many, many, Some(0)));
+        assert!(!is_paused_after(3, 2, 1, Some(0)), "subscriber data");
+        assert!(!is_paused_after(3, 1, 1, None), "more datagrams are waiting");
+        assert!(!is_paused_after(5, 1, 1, Some(0)), "none in the previous second");
     }
 
     #[test]
