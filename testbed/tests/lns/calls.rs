@@ -14,16 +14,7 @@ use crate::world::{InFlightProposalFate, ProposalDelivery, World};
 use crate::{seconds, session};
 
 fn icrq(id: u16) -> Message {
-    Message::Icrq(Icrq {
-        assigned_session_id: session(id),
-        call_serial: 1,
-        bearer_type: None,
-        physical_channel: None,
-        calling_number: None,
-        called_number: None,
-        sub_address: None,
-        vendor_avps: Vec::new(),
-    })
+    Message::Icrq(Icrq::new(session(id), 1))
 }
 
 /// Returns the result and error codes of the CDN that ended the LAC's call.

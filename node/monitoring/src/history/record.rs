@@ -278,9 +278,24 @@ fn ip(octets: &[u8]) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_cluster::records::{Prefix, Route};
     use prost::Message;
 
     use super::*;
+
+    #[test]
+    fn a_session_and_its_record_have_the_same_networks() {
+        let all = ["192.0.2.7/32", "2001:db8:1::/64", "2001:db8:200::/56", "198.51.100.0/28"]
+            .map(|text| text.parse::<IpNet>().expect("a prefix"));
+        let [address, link, delegated, routed] =
+            all.map(|net| Prefix { address: octets(net.addr()), length: net.prefix_len().into() });
+        let mut row = SessionRow::default();
+        row.grant.addresses = vec![address];
+        (row.grant.link_prefix, row.grant.delegated_prefix) = (Some(link), Some(delegated));
+        row.grant.routes = vec![Route { network: routed, ..Route::default() }];
+        assert_eq!(Vec::from_iter(CallRecord::networks_of(&row)), all);
+        assert_eq!(Vec::from_iter(CallRecord::of_session(&row, None, 0, 0).networks()), all);
+    }
 
     /// A session's grant has the same bytes as the field.
     #[test]

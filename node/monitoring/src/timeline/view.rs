@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_api::EventKind::{MassDisconnect, ProblemDismissed, ProblemRaised};
-use holdfast_api::{
-    ApiError, ErrorCode, EventKind, TimelineEvent, TimelineQuery, TimelineReport, TimelineSample,
-};
+use holdfast_api::{ApiError, EventKind, TimelineEvent, TimelineQuery, TimelineReport, TimelineSample};
 use holdfast_telemetry::names;
 
 use super::entry::{CLOCK_AHEAD_MAX_MS, Entry, SAMPLE_S, Sample};
@@ -44,7 +42,7 @@ impl Snapshot {
     pub(super) fn report(&self, now_unix_s: u64, query: &TimelineQuery) -> Result<TimelineReport, ApiError> {
         let until_s = query.until_unix_s.unwrap_or(now_unix_s + CLOCK_AHEAD_MAX_MS / 1_000);
         let mut shown = distinct(&self.entries);
-        check(query, &shown).map_err(|text| ApiError::new(ErrorCode::BadRequest, text))?;
+        check(query, &shown).map_err(ApiError::bad_request)?;
         shown.retain(|it| {
             let open_end_s = if it.event.is(ProblemRaised) { now_unix_s.max(it.at_s) } else { it.at_s };
             it.until_s.unwrap_or(open_end_s) >= query.since_unix_s
