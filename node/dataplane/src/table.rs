@@ -8,6 +8,7 @@ pub mod sharing;
 pub mod snapshot;
 mod updates;
 
+use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -36,6 +37,9 @@ pub const MIN_MTU: u16 = 68;
 
 /// The filter set ID of a session without filters.
 pub const NO_FILTERS: u16 = 0;
+
+/// Several times the probes that a thread has in flight, and small enough to stay in the CPU cache.
+const RECENT_LOOKUPS: usize = 4_096;
 
 /// The forwarding state of a tunnel.
 #[derive(Clone, Debug)]
@@ -190,9 +194,8 @@ pub struct ForwardingTable {
     changed_bonds: Vec<u32>,
     /// See [`PrivateUpdate::take_all`].
     private_updates: Vec<PrivateUpdate>,
-    /// Caches the key and index of the last session looked up, so that a burst from one session needs only
-    /// one lookup.
-    last: Option<(u32, u32)>,
+    /// The keys and indexes of sessions that were looked up recently. An entry may be out of date.
+    recent: Box<[Cell<(u32, u32)>; RECENT_LOOKUPS]>,
 }
 
 impl ForwardingTable {
@@ -204,7 +207,7 @@ impl ForwardingTable {
             free: Vec::new(),
             changed_bonds: Vec::new(),
             private_updates: Vec::new(),
-            last: None,
+            recent: Box::new([const { Cell::new((0, 0)) }; _]),
         }
     }
 
@@ -282,17 +285,26 @@ impl ForwardingTable {
         self.entries.session_index.get(&key(tunnel, session)).copied()
     }
 
-    /// Like [`ForwardingTable::find_session`], but caches the last result.
-    pub fn find_session_again(&mut self, tunnel: u16, session: u16) -> Option<u32> {
-        let key = key(tunnel, session);
-        match self.last {
-            Some((last, index)) if last == key => Some(index),
-            _ => {
-                let index = self.find_session(tunnel, session)?;
-                self.last = Some((key, index));
-                Some(index)
-            }
-        }
+    /// Like [`ForwardingTable::find_session`], but faster for a session that was looked up recently.
+    pub fn find_session_again(&self, tunnel: u16, session: u16) -> Option<u32> {
+        let (recent, index) = self.recent_of(tunnel, session).get();
+        self.find_session_at(if recent == key(tunnel, session) { index } else { NONE }, tunnel, session)
+    }
+
+    /// Like [`ForwardingTable::find_session`], but tries the index `guess` first. In a large table, that saves three
+    /// cache misses.
+    #[inline]
+    pub fn find_session_at(&self, guess: u32, tunnel: u16, session: u16) -> Option<u32> {
+        let index = match self.entries.sessions.get(guess) {
+            Some(it) if it.tunnel.get() == tunnel && it.id.get() == session => guess,
+            _ => self.find_session(tunnel, session)?,
+        };
+        self.recent_of(tunnel, session).set((key(tunnel, session), index));
+        Some(index)
+    }
+
+    fn recent_of(&self, tunnel: u16, session: u16) -> &Cell<(u32, u32)> {
+        &self.recent[usize::from(tunnel ^ session) % RECENT_LOOKUPS]
     }
 
     /// Returns the session at `index`. The index must come from this table, with no update since.

@@ -50,6 +50,8 @@ pub enum ReplyAction {
 /// The probe state of one subscriber line.
 #[derive(Clone, Copy, Debug)]
 pub struct LineProber {
+    /// Where the forwarding table last had the line's session. See [`crate::ForwardingTable::find_session_at`].
+    pub session_index: u32,
     /// The in-flight probes, newest first.
     probes: [Probe; IN_FLIGHT],
     classifier: LossClassifier,
@@ -69,6 +71,7 @@ impl LineProber {
     /// `seed` spreads the lines over time.
     pub(super) fn new(seed: u16) -> Self {
         Self {
+            session_index: 0,
             probes: Default::default(),
             classifier: LossClassifier::default(),
             visits: seed.into(),

@@ -33,7 +33,7 @@ impl TableVersion {
 
     /// Replaces the entries of `table`, which must not add sessions of its own afterwards.
     pub fn install(&self, table: &mut ForwardingTable) {
-        (table.entries, table.last) = (self.0.clone(), None);
+        table.entries = self.0.clone();
     }
 
     pub fn is_of(&self, table: &ForwardingTable) -> bool {

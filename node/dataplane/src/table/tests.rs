@@ -51,6 +51,13 @@ fn lookup_cache_never_returns_a_removed_or_different_session() {
     table.apply(TableUpdate::RemoveSession(tunnel_id(1), session_id(10)));
     assert_eq!(table.find_session_again(1, 10), None);
     assert_eq!(table.find_session_again(1, 99), None);
+
+    table.apply(TableUpdate::Session(session(2, 13, [10, 0, 0, 13])));
+    assert_eq!(table.find_session(2, 13), found[0], "the index is reused");
+    assert_eq!(table.find_session_again(1, 10), None);
+    for guess in [0, 1, 2, 3, 4, NONE] {
+        assert_eq!([10, 11].map(|id| table.find_session_at(guess, 1, id)), [None, found[1]]);
+    }
 }
 
 #[test]

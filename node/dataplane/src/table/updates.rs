@@ -32,7 +32,6 @@ impl ForwardingTable {
 
     /// Applies a change that [`shared_settings::write`] has already seen. Writes no shared state.
     pub fn follow(&mut self, update: TableUpdate) {
-        self.last = None;
         self.changed_bonds.clear();
         self.private_updates.clear();
         match update {

@@ -80,8 +80,8 @@ impl Worker {
             self.handle_message(origin, message.segments, receive.octets());
         }
         self.write_coalesced(receive.octets());
-        let replies = self.finish_probe_replies(datagrams);
-        self.socket_pause.end_batch(self.now, datagrams, replies, (count < capacity).then_some(socket));
+        self.finish_probe_replies(datagrams);
+        self.socket_pause.end_batch(self.now, datagrams, (count < capacity).then_some(socket));
         count
     }
 

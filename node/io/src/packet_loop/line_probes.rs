@@ -134,22 +134,21 @@ impl Worker {
         let (table, is_uncertain) = (&self.table, !self.forwards || has_own_loss);
         let lines = self.probing.schedule.next_due::<VISITS_PER_ROUND>(round).map(|it| {
             let (ids, line) = it?;
-            (!line.skip_visit(table.tunnel(ids.0.get())?.shared.plan())).then_some((ids, line))
+            if line.skip_visit(table.tunnel(ids.0.get())?.shared.plan()) {
+                return None;
+            }
+            line.session_index = table.find_session_at(line.session_index, ids.0.get(), ids.1.get())?;
+            Some((ids, line))
         });
-        // A line drops out of the CPU cache within a second. Each of these short loops makes one step of the lookup
-        // for all lines, so that their cache misses overlap.
-        let indexes = lines.each_ref().map(|it| {
-            let ((tunnel, session), _) = it.as_ref()?;
-            table.find_session(tunnel.get(), session.get())
-        });
-        let states = indexes.map(|index| Some(&*table.session(index?).shared));
-        for shared in states.into_iter().flatten() {
-            shared.fetch_for_probe();
+        // Prefetch the lines, which drop out of the CPU cache within a second. The cache misses overlap in
+        // this loop, but would be serialized between atomic updates.
+        for (_, line) in lines.iter().flatten() {
+            table.session(line.session_index).shared.fetch_for_probe();
             self.probing.active_at = self.now;
         }
-        let mut indexes = indexes.into_iter();
         lines.map(|it| {
-            let ((ids, line), index) = it.zip(indexes.next()?)?;
+            let (ids, line) = it?;
+            let index = line.session_index;
             let session = table.session(index);
             let (shared, plan) = (&session.shared, table.tunnel_of(session).shared.plan());
             if is_uncertain {
@@ -219,7 +218,8 @@ impl Worker {
         let is_keepalive = line.take_keepalive();
         // Charge only measured and forwarded replies to the CPU budget. A subscriber can send any number of
         // other replies, which must not slow down the probing of all lines.
-        self.probing.replies += u32::from(matches!(verdict, ReplyAction::Measured | ReplyAction::Pass(_)));
+        let is_charged = matches!(verdict, ReplyAction::Measured | ReplyAction::Pass(_));
+        self.probing.replies += u32::from(is_charged);
         let is_for_actor = match verdict {
             ReplyAction::Measured => false,
             ReplyAction::Keepalive => true,
@@ -229,19 +229,20 @@ impl Worker {
                 false
             }
         };
+        if is_charged && !is_keepalive && !is_for_actor {
+            self.socket_pause.note_reply();
+        }
         is_keepalive || is_for_actor
     }
 
-    /// Charges the probe replies' share of the batch's processing time to the probing CPU budget, and returns their number.
-    pub(super) fn finish_probe_replies(&mut self, datagrams: usize) -> usize {
-        let replies = std::mem::take(&mut self.probing.replies);
-        if replies > 0 {
+    /// Charges the probe replies' share of the batch's processing time to the probing CPU budget.
+    pub(super) fn finish_probe_replies(&mut self, datagrams: usize) {
+        if let replies @ 1.. = std::mem::take(&mut self.probing.replies) {
             let end = clock::since_boot();
             let time =
                 end.saturating_sub(std::mem::replace(&mut self.probing.charged_until, end).max(self.now));
             self.shard.counters.count_probing(time * replies / replies.max(datagrams as u32));
         }
-        replies as usize
     }
 
     /// Forwards a reply to the node that sent the probe. Returns false if that node is not a live member. The

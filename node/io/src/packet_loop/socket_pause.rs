@@ -29,6 +29,8 @@ pub(super) struct L2tpSocketPause {
     is_control_busy: bool,
     /// The number of datagrams in the current receive batch that were passed to the control thread.
     control: usize,
+    /// The number of its other datagrams that answered probes.
+    batch_replies: usize,
     /// The socket, and the length of its pause.
     paused: Option<(usize, Duration)>,
     /// The probe replies of the previous second, and of the second `replies_at_s`.
@@ -48,7 +50,8 @@ impl L2tpSocketPause {
     /// Starts a receive batch, and returns whether the control thread is busy. `queued` is the length of its
     /// queue.
     pub(super) fn begin_batch(&mut self, queued: usize) -> bool {
-        (self.control, self.paused, self.is_control_busy) = (0, None, queued >= BUSY_MESSAGES);
+        (self.control, self.batch_replies, self.paused) = (0, 0, None);
+        self.is_control_busy = queued >= BUSY_MESSAGES;
         self.is_control_busy
     }
 
@@ -56,14 +59,14 @@ impl L2tpSocketPause {
         self.control += 1;
     }
 
-    /// Ends a batch of `datagrams`, of which `replies` answered probes. `emptied` is its socket, if that is now empty.
-    pub(super) fn end_batch(
-        &mut self,
-        now: Duration,
-        datagrams: usize,
-        replies: usize,
-        emptied: Option<usize>,
-    ) {
+    /// Notes a probe reply that is not passed to the control thread.
+    pub(super) fn note_reply(&mut self) {
+        self.batch_replies += 1;
+    }
+
+    /// Ends a batch of `datagrams`. `emptied` is its socket, if that is now empty.
+    pub(super) fn end_batch(&mut self, now: Duration, datagrams: usize, emptied: Option<usize>) {
+        let replies = self.batch_replies;
         let has_many_replies = self.count_replies(now, replies) >= REPLIES_PER_SECOND_MIN;
         let length = if datagrams == self.control {
             (self.is_control_busy && now >= self.not_before).then_some(self.length)
@@ -71,7 +74,7 @@ impl L2tpSocketPause {
             if self.length > PAUSE_MIN {
                 self.not_before = now + QUIET_TIME;
             }
-            (has_many_replies && datagrams <= self.control + replies).then_some(REPLY_PAUSE)
+            (has_many_replies && datagrams == self.control + replies).then_some(REPLY_PAUSE)
         };
         self.paused = emptied.zip(length);
     }
@@ -107,7 +110,7 @@ mod tests {
         if is_control {
             pause.note_control();
         }
-        pause.end_batch(Duration::from_millis(now_ms), 1, 0, Some(0));
+        pause.end_batch(Duration::from_millis(now_ms), 1, Some(0));
         let timeout = pause.prepare_wait(&mut Poller::default(), &[]);
         (timeout != Duration::MAX).then_some(timeout.as_millis())
     }
@@ -124,7 +127,8 @@ mod tests {
         let mut pause = L2tpSocketPause::new(2, 1);
         let mut is_paused_after = |second, datagrams, replies, emptied| {
             assert!(!pause.begin_batch(0));
-            pause.end_batch(Duration::from_secs(second), datagrams, replies, emptied);
+            (0..replies).for_each(|_| pause.note_reply());
+            pause.end_batch(Duration::from_secs(second), datagrams, emptied);
             pause.prepare_wait(&mut Poller::default(), &[]) == REPLY_PAUSE
         };
         let many = REPLIES_PER_SECOND_MIN;
