@@ -48,7 +48,8 @@ impl SessionAccountingRecords<'_> {
 
     /// Lists a missing Start and decreasing counters.
     pub fn inconsistencies(&self) -> Vec<String> {
-        let mut found = Vec::from_iter(self.record("Start").is_none().then(|| "no Start".to_owned()));
+        let lacks_start = self.record("Start").is_none() && !self.0.iter().all(|it| is_failed_login(it));
+        let mut found = Vec::from_iter(lacks_start.then(|| "no Start".to_owned()));
         for name in ["Input-Octets", "Output-Octets", "Input-Packets", "Output-Packets"] {
             let values = self.counter_values(name);
             if !values.is_sorted() {
@@ -69,6 +70,12 @@ impl SessionAccountingRecords<'_> {
         });
         values.collect()
     }
+}
+
+/// Whether this is the Stop of a call that was accepted but never went online, which has no Start.
+pub fn is_failed_login(record: &AccountingRecord) -> bool {
+    record.get("Acct-Terminate-Cause").is_some_and(|cause| cause == "Service-Unavailable")
+        && ["Session-Time", "Input-Octets", "Output-Octets"].iter().all(|name| counter(record, name) == 0)
 }
 
 fn counter(record: &AccountingRecord, name: &str) -> u64 {

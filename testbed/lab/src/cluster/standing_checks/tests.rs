@@ -79,6 +79,14 @@ fn decreasing_counters_or_accounting_stop_without_start_are_reported() {
     records[2].insert("Acct-Input-Gigawords".into(), "1".into());
     assert!(found(&records).is_empty());
     assert_eq!(found(&records[1..]), ["no Start"]);
+
+    let stop = |bytes, cause: &str| {
+        let mut stop = record("Stop", bytes);
+        stop.insert("Acct-Terminate-Cause".into(), cause.into());
+        found(&[stop])
+    };
+    assert!(stop(0, "Service-Unavailable").is_empty(), "a failed login");
+    assert_eq!([stop(1, "Service-Unavailable"), stop(0, "User-Request")], [["no Start"]; 2]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_lab::cluster::standing_checks::billing::is_failed_login;
 pub(crate) use holdfast_lab::freeradius::AccountingRecord;
 
 /// Attributes that may differ between retransmissions of a record: the time and the sender.
@@ -120,7 +121,7 @@ fn check_session(records: &[&AccountingRecord]) -> Vec<String> {
             faults.push(format!("two {status}s that differ: {:?} and {other:?}", copies[0]));
         }
     }
-    if !has_status(records[0], "Start") {
+    if !has_status(records[0], "Start") && !records.iter().all(|record| is_failed_login(record)) {
         faults.push(format!("no Start before {:?}", records[0]));
     }
     let first_stop = records.iter().position(|record| has_status(record, "Stop"));
