@@ -48,8 +48,13 @@ pub struct DebianDiskImage {
 impl DebianDiskImage {
     /// Returns the disk, making it first if the cache lacks it (a minute, and a 60 MB download).
     pub fn prepare(image: &Image) -> Result<Self> {
-        let cache = cache_dir();
-        let hash = hash_of([include_str!("debian.rs"), COMMAND_SERVER_SCRIPT, UNIT].into_iter());
+        Self::with_packages(image, &[])
+    }
+
+    /// Like [`Self::prepare`], with further packages installed.
+    pub fn with_packages(image: &Image, more: &[&str]) -> Result<Self> {
+        let (cache, packages) = (cache_dir(), [&[PACKAGES], more].concat().join(","));
+        let hash = hash_of([include_str!("debian.rs"), COMMAND_SERVER_SCRIPT, UNIT, &packages].into_iter());
         let disk = cache.join(format!("debian-{hash}.ext4"));
         let lock_path = cache.join("lock");
         let lock = File::create(&lock_path).map_err(|source| Error::io(&lock_path, source))?;
@@ -58,7 +63,7 @@ impl DebianDiskImage {
             println!("making the disk of a fresh Debian in {}", cache.display());
             let work = tempfile::tempdir_in(&cache).map_err(|source| Error::io(&cache, source))?;
             let unfinished = work.path().join("disk");
-            make(&work.path().join("root"), &unfinished, image)?;
+            make(&work.path().join("root"), &unfinished, image, &packages)?;
             fs::rename(&unfinished, &disk).map_err(|source| Error::io(&disk, source))?;
         }
         Ok(Self { disk })
@@ -81,10 +86,10 @@ impl DebianDiskImage {
     }
 }
 
-fn make(root: &Path, disk: &Path, image: &Image) -> Result<()> {
+fn make(root: &Path, disk: &Path, image: &Image, packages: &str) -> Result<()> {
     install_missing(&[("mmdebstrap", "mmdebstrap"), ("mkfs.ext4", "e2fsprogs")])?;
     run(Command::new("mmdebstrap")
-        .args(["--variant=minbase", &format!("--include={PACKAGES}"), host_release()])
+        .args(["--variant=minbase", &format!("--include={packages}"), host_release()])
         .arg(root))?;
     run(Command::new("cp").arg("-a").arg(image.modules()).arg(root.join("usr/lib/")))?;
     let units = root.join("etc/systemd/system");

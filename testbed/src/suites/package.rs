@@ -5,6 +5,7 @@ mod contents;
 mod lifecycle;
 mod new_cluster;
 mod rolling_restart;
+mod tutorial;
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -23,6 +24,7 @@ const PREVIOUS: &str = "0.9";
 const FIRST: &str = "1.0";
 const NEXT: &str = "1.1";
 const ROLLBACK: &str = "an upgrade is rolled back, repeated and finalized";
+const TUTORIAL: &str = "the tutorial works as written";
 const NEW_CLUSTER: &str = "setup, install and verify give a working cluster";
 const LATER_RELEASE: &str = "an upgrade to a later release";
 
@@ -30,6 +32,9 @@ pub(super) fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let mut outcome =
             SuiteOutcome::single("its contents", contents::check(node).map_err(|error| error.to_string()));
+        if context.long && TUTORIAL.contains(&context.filter) {
+            outcome.add(TUTORIAL, tutorial::run(node).map_err(|error| error.to_string()));
+        }
         if context.long && NEW_CLUSTER.contains(&context.filter) {
             outcome.add(NEW_CLUSTER, new_cluster::run(node).map_err(|error| error.to_string()));
         }
