@@ -34,6 +34,8 @@ struct RemainingAccountingWork {
     records: usize,
     /// Pending records of this node.
     own_records: usize,
+    /// Those of them that go to a server. A local user's records do not.
+    own_bills: usize,
     /// Sessions of this node that could not be ended, and whose Stop is therefore still to come.
     own_sessions: usize,
 }
@@ -66,7 +68,7 @@ async fn flush(common: &RuntimeHandles, radius: &Arc<RadiusHandle>, others: Dura
             sleep(POLL_INTERVAL).await;
             continue;
         }
-        let RemainingAccountingWork { own_records: records, own_sessions: sessions, .. } = left;
+        let RemainingAccountingWork { own_bills: records, own_sessions: sessions, .. } = left;
         if records + sessions == 0 {
             return Ok(());
         }
@@ -103,9 +105,10 @@ async fn count_remaining(common: &RuntimeHandles) -> Option<RemainingAccountingW
     let remaining = move |table: &holdfast_cluster::Table| RemainingAccountingWork {
         sessions: table.session_count(),
         records: table.outbox_len(),
-        own_records: {
-            let published = own.table.published();
-            table.outbox().filter(|record| published.owns(record.tunnel)).count()
+        own_records: table.outbox().filter(|record| own.table.published().owns(record.tunnel)).count(),
+        own_bills: {
+            let records = table.outbox().filter(|record| own.table.published().owns(record.tunnel));
+            records.filter(|record| server_group(&record.session).is_some()).count()
         },
         own_sessions: {
             let tunnels = table.tunnels().filter(|(tunnel, _)| own.table.published().owns(*tunnel));
