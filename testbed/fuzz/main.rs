@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 use fuzz::targets;
 
 #[path = "../src/fuzz"]
-pub mod fuzz {
+#[expect(dead_code, reason = "only the testbed reads the longest input of a target")]
+mod fuzz {
     pub mod targets;
 }
 

@@ -48,7 +48,7 @@ pub(crate) const ALL: &[Target] = &[
 ];
 
 /// The target with this name.
-pub(super) fn find(name: &str) -> Option<Target> {
+pub(crate) fn find(name: &str) -> Option<Target> {
     ALL.iter().find(|target| target.name == name).copied()
 }
 
