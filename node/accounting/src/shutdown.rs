@@ -102,19 +102,17 @@ fn has_connected_peers(common: &RuntimeHandles) -> bool {
 
 async fn count_remaining(common: &RuntimeHandles) -> Option<RemainingAccountingWork> {
     let own = common.clone();
-    let remaining = move |table: &holdfast_cluster::Table| RemainingAccountingWork {
-        sessions: table.session_count(),
-        records: table.outbox_len(),
-        own_records: table.outbox().filter(|record| own.table.published().owns(record.tunnel)).count(),
-        own_bills: {
-            let records = table.outbox().filter(|record| own.table.published().owns(record.tunnel));
-            records.filter(|record| server_group(&record.session).is_some()).count()
-        },
-        own_sessions: {
-            let tunnels = table.tunnels().filter(|(tunnel, _)| own.table.published().owns(*tunnel));
-            let rows = tunnels.flat_map(|(_, tunnel)| tunnel.sessions());
-            rows.filter(|(_, row)| server_group(row).is_some()).count()
-        },
+    let remaining = move |table: &holdfast_cluster::Table| {
+        let is_own = |tunnel| own.table.published().owns(tunnel);
+        let records = || table.outbox().filter(|record| is_own(record.tunnel));
+        let rows = table.tunnels().filter(|(id, _)| is_own(*id)).flat_map(|(_, tunnel)| tunnel.sessions());
+        RemainingAccountingWork {
+            sessions: table.session_count(),
+            records: table.outbox_len(),
+            own_records: records().count(),
+            own_bills: records().filter(|record| server_group(&record.session).is_some()).count(),
+            own_sessions: rows.filter(|(_, row)| server_group(row).is_some()).count(),
+        }
     };
     common.table.ask(remaining).await
 }
