@@ -17,6 +17,7 @@ mod in_flight;
 pub mod line_check;
 mod loss_classifier;
 mod meter;
+mod prefetch;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -24,7 +25,8 @@ mod tests;
 pub use in_flight::{LineProber, ReplyAction};
 pub use loss_classifier::EchoBehaviour;
 pub use meter::{LineQualityMeter, LineQualitySample, ProbeStreak};
-pub use schedule::{ProbeRounds, ProbeSchedule};
+pub use prefetch::prefetch_replies;
+pub use schedule::{ProbeRounds, ProbeSchedule, ScheduledLine};
 
 use super::lcp_echo::{ECHO_REPLY, ECHO_REQUEST, PPP_LCP};
 use super::uplink::ADDRESS_CONTROL;

@@ -39,7 +39,7 @@ pub const MIN_MTU: u16 = 68;
 pub const NO_FILTERS: u16 = 0;
 
 /// Several times the probes that a thread has in flight, and small enough to stay in the CPU cache.
-const RECENT_LOOKUPS: usize = 4_096;
+const RECENT_LOOKUPS: usize = 16_384;
 
 /// The forwarding state of a tunnel.
 #[derive(Clone, Debug)]

@@ -50,8 +50,6 @@ pub enum ReplyAction {
 /// The probe state of one subscriber line.
 #[derive(Clone, Copy, Debug)]
 pub struct LineProber {
-    /// Where the forwarding table last had the line's session. See [`crate::ForwardingTable::find_session_at`].
-    pub session_index: u32,
     /// The in-flight probes, newest first.
     probes: [Probe; IN_FLIGHT],
     classifier: LossClassifier,
@@ -71,7 +69,6 @@ impl LineProber {
     /// `seed` spreads the lines over time.
     pub(super) fn new(seed: u16) -> Self {
         Self {
-            session_index: 0,
             probes: Default::default(),
             classifier: LossClassifier::default(),
             visits: seed.into(),
@@ -81,6 +78,12 @@ impl LineProber {
             keepalive_due: false,
             copies_data: false,
         }
+    }
+
+    /// Loads the state, which can span two cache lines.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        std::hint::black_box((self.probes[0].sent_us, self.copies_data));
     }
 
     /// Finalizes the outcome of the oldest probe, and returns whether a new probe is due. Must be called once

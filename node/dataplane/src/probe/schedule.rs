@@ -1,50 +1,102 @@
 //! Spreads one packet thread's probes (LCP echoes that measure subscriber lines) evenly over each second.
 //!
-//! A line's tunnel and session IDs determine its 10 ms time slot, so its probes stay a second apart when
-//! other sessions come and go. Within a slot the lines are ordered by tunnel, so that the probes for one LAC
-//! can be sent in one system call.
+//! The index of a line's session in the forwarding table determines its 10 ms time slot, so its probes stay a second
+//! apart when other sessions come and go. Neighbouring indexes form a group with one slot, because their state lies in
+//! the same pages of memory. Within a slot the lines are ordered by LAC, so that a LAC's probes leave as one message.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use holdfast_protocol::{SessionIds, TunnelId};
 
 use super::LineProber;
 
 const SLOTS: u64 = 100;
 const SLOT_MS: u64 = 1_000 / SLOTS;
 
+/// From one slot's groups to the next one's. It is coprime to [`SLOTS`], and also spreads the first few groups.
+const GROUP_STRIDE: u64 = 37;
+
 /// A timer wheel that visits each subscriber line once per second.
 #[derive(Debug)]
 pub struct ProbeSchedule {
-    /// Keyed by `slot << 32 | tunnel << 16 | session`.
-    lines: BTreeMap<u64, LineProber>,
-    /// The slot in progress, counted since boot.
+    /// See [`place`].
+    groups: Vec<Group>,
+    /// The number of lines in the groups `n`, `n + SLOTS` and so on, which share a slot.
+    slot_lines: [usize; SLOTS as usize],
+    lines: usize,
+    /// The LACs and indexes of the lines that the slot in progress has yet to visit.
+    due: Vec<(u32, u32)>,
+    /// The next slot to begin, counted since boot.
     tick: u64,
-    /// The lowest IDs in that slot that have not been visited.
-    next_ids: u64,
     /// No visit is due before this tick, so earlier loop iterations can skip the lookup.
     quiet_until: u64,
+}
+
+/// This thread's lines among up to 64 neighbouring indexes.
+#[derive(Clone, Debug, Default)]
+struct Group {
+    /// A bit for each line.
+    members: u64,
+    /// In the order of their bits.
+    lines: Vec<ScheduledLine>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ScheduledLine {
+    pub ids: SessionIds,
+    index: u32,
+    pub prober: LineProber,
+}
+
+impl Group {
+    /// Where the line with this bit is, or else where it belongs.
+    fn position(&self, bit: u64) -> Result<usize, usize> {
+        let position = (self.members & (bit - 1)).count_ones() as usize;
+        if self.members & bit == 0 { Err(position) } else { Ok(position) }
+    }
 }
 
 impl ProbeSchedule {
     /// `now` is the time since boot.
     pub fn new(now: Duration) -> Self {
-        Self { lines: BTreeMap::new(), tick: tick(now), next_ids: 0, quiet_until: 0 }
+        let (groups, due) = (Vec::new(), Vec::new());
+        Self { groups, slot_lines: [0; _], lines: 0, due, tick: tick(now), quiet_until: 0 }
     }
 
-    /// Adds a line, unless it is known.
-    pub fn add(&mut self, ids: SessionIds) {
-        self.lines.entry(key(ids)).or_insert_with(|| LineProber::new(hash(ids) as u16));
+    /// Adds the line of the session at `index`, unless it is known.
+    pub fn add(&mut self, index: u32, ids: SessionIds) {
+        let (number, bit) = place(index);
+        self.groups.resize(self.groups.len().max(number + 1), Group::default());
+        let group = &mut self.groups[number];
+        let Err(position) = group.position(bit) else { return };
+        group.members |= bit;
+        group.lines.reserve_exact(1);
+        group.lines.insert(position, ScheduledLine { ids, index, prober: LineProber::new(hash(ids) as u16) });
+        let slot_lines = &mut self.slot_lines[number % SLOTS as usize];
+        *slot_lines += 1;
+        // Visits must not allocate.
+        self.due.reserve(slot_lines.saturating_sub(self.due.len()));
+        self.lines += 1;
         self.quiet_until = 0;
     }
 
-    pub fn remove(&mut self, ids: SessionIds) {
-        self.lines.remove(&key(ids));
+    pub fn remove(&mut self, index: u32) {
+        let (number, bit) = place(index);
+        let Some(group) = self.groups.get_mut(number) else { return };
+        let Ok(position) = group.position(bit) else { return };
+        group.members &= !bit;
+        group.lines.remove(position);
+        group.lines.shrink_to(2 * group.lines.len());
+        self.slot_lines[number % SLOTS as usize] -= 1;
+        self.lines -= 1;
     }
 
-    pub fn get_mut(&mut self, ids: SessionIds) -> Option<&mut LineProber> {
-        self.lines.get_mut(&key(ids))
+    #[inline]
+    pub fn get_mut(&mut self, index: u32) -> Option<&mut ScheduledLine> {
+        let (number, bit) = place(index);
+        let group = self.groups.get_mut(number)?;
+        let position = group.position(bit).ok()?;
+        Some(&mut group.lines[position])
     }
 
     /// Returns whether [`Self::next_due`] may return a line. Must be called in every loop iteration.
@@ -53,25 +105,29 @@ impl ProbeSchedule {
         // Keep advancing while idle. Otherwise a line that is added to a slot which has passed would be due
         // at once.
         if !is_due && self.tick <= tick(now) {
-            (self.tick, self.next_ids) = (tick(now) + 1, 0);
+            self.tick = tick(now) + 1;
         }
         is_due
     }
 
-    /// The next lines that are to be visited at `now`, at most `N`.
-    pub fn next_due<const N: usize>(&mut self, now: Duration) -> [Option<(SessionIds, &mut LineProber)>; N] {
-        let (due, first) = self.upcoming().unwrap_or((u64::MAX, 0));
-        self.quiet_until = due;
-        if !self.is_due(now) {
-            return [const { None }; N];
+    /// The indexes of the next lines to visit at `now`, at most `N`. A line may have been removed since its slot began.
+    /// `lac_of` must be the same for tunnels with the same peer.
+    pub fn next_due<const N: usize>(
+        &mut self,
+        now: Duration,
+        lac_of: impl Fn(TunnelId) -> u32,
+    ) -> [Option<u32>; N] {
+        if self.due.is_empty() {
+            let has_lines = |tick: &u64| self.slot_lines[first_group(*tick)] > 0;
+            self.quiet_until = (self.tick..self.tick + SLOTS).find(has_lines).unwrap_or(u64::MAX);
+            if self.is_due(now) {
+                let groups = self.groups[first_group(self.quiet_until)..].iter().step_by(SLOTS as usize);
+                self.due.extend(groups.flat_map(|it| &it.lines).map(|it| (lac_of(it.ids.0), it.index)));
+                self.due.sort_unstable();
+                self.tick = self.quiet_until + 1;
+            }
         }
-        self.tick = due;
-        let mut slot = self.lines.range_mut(first..=first | u64::from(u32::MAX));
-        std::array::from_fn(|_| {
-            let (key, line) = slot.next()?;
-            self.next_ids = (key & u64::from(u32::MAX)) + 1;
-            Some(((TunnelId::new((key >> 16) as u16)?, SessionId::new(*key as u16)?), line))
-        })
+        std::array::from_fn(|_| self.due.pop().map(|(_, index)| index))
     }
 
     /// How long the thread may sleep, in whole milliseconds.
@@ -81,22 +137,15 @@ impl ProbeSchedule {
 
     /// After a stall: skips the visits that were missed, and forgets all probes in flight.
     pub fn resume(&mut self, now: Duration) {
-        (self.tick, self.next_ids) = (tick(now) + 1, 0);
-        self.lines.values_mut().for_each(LineProber::forget_probes);
+        self.tick = tick(now) + 1;
+        self.due.clear();
+        self.groups.iter_mut().flat_map(|it| &mut it.lines).for_each(|line| line.prober.forget_probes());
     }
 
     /// Skips the next visit of every line.
     pub fn skip_second(&mut self, now: Duration) {
-        (self.tick, self.next_ids) = (tick(now) + SLOTS, 0);
-    }
-
-    /// The tick and the key of the next visit.
-    fn upcoming(&self) -> Option<(u64, u64)> {
-        let (second, slot) = (self.tick - self.tick % SLOTS, self.tick % SLOTS);
-        match self.lines.range((slot << 32) + self.next_ids..).next() {
-            Some((key, _)) => Some((second + (key >> 32), *key)),
-            None => self.lines.keys().next().map(|key| (second + SLOTS + (key >> 32), *key)),
-        }
+        self.tick = tick(now) + SLOTS;
+        self.due.clear();
     }
 }
 
@@ -115,7 +164,7 @@ impl ProbeRounds {
     /// Returns the start of the round at `now`, which is the time to give to the schedule, and its number of slots.
     pub fn current(self, schedule: &ProbeSchedule, now: Duration) -> (Duration, u64) {
         let fits = |slots: &usize| {
-            2 * slots <= self.shards && slots * schedule.lines.len() <= LINES_PER_ROUND * SLOTS as usize
+            2 * slots <= self.shards && slots * schedule.lines <= LINES_PER_ROUND * SLOTS as usize
         };
         // These divide a second, so a line's probes stay a second apart.
         let Some(slots) = [25, 20, 10, 5, 2].into_iter().find(fits) else { return (now, 1) };
@@ -135,36 +184,101 @@ fn tick(now: Duration) -> u64 {
     now.as_millis() as u64 / SLOT_MS
 }
 
-fn packed((tunnel, session): SessionIds) -> u64 {
-    u64::from(tunnel.get()) << 16 | u64::from(session.get())
-}
-
 /// Fibonacci hashing, which also spreads consecutive IDs evenly.
-fn hash(ids: SessionIds) -> u64 {
-    packed(ids).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
+fn hash((tunnel, session): SessionIds) -> u64 {
+    (u64::from(tunnel.get()) << 16 | u64::from(session.get())).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
 }
 
-fn key(ids: SessionIds) -> u64 {
-    ((hash(ids) * SLOTS) >> 32) << 32 | packed(ids)
+/// The lowest number among the groups of a slot.
+fn first_group(tick: u64) -> usize {
+    (tick % SLOTS * GROUP_STRIDE % SLOTS) as usize
+}
+
+/// The number of an index's group, and its bit there. The first 200 groups have one index, and each further hundred
+/// twice as many, up to 64. A small node's probes are therefore spread evenly too.
+#[inline]
+fn place(index: u32) -> (usize, u64) {
+    let shift = (index / SLOTS as u32).clamp(1, u64::BITS).ilog2();
+    ((SLOTS as u32 * shift + (index >> shift)) as usize, 1 << (index % (1 << shift)))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use holdfast_protocol::SessionId;
+    use proptest::prelude::*;
+
     use super::*;
+
+    fn ids(index: u32) -> SessionIds {
+        TunnelId::new(1 + index as u16 % 7).zip(SessionId::new(1 + (index / 7) as u16)).expect("not zero")
+    }
+
+    fn lac_of(tunnel: TunnelId) -> u32 {
+        u32::from(tunnel.get() % 3)
+    }
+
+    #[test]
+    fn lines_are_spread_evenly_at_every_size_and_ordered_by_lac() {
+        for lines in [100, 250, 3_000, 10_000, 100_000] {
+            let mut schedule = ProbeSchedule::new(Duration::ZERO);
+            (0..lines).for_each(|index| schedule.add(index, ids(index)));
+            let mut visited = Vec::new();
+            for now in (0..SLOTS).map(|slot| Duration::from_millis(slot * SLOT_MS)) {
+                let first = visited.len();
+                while schedule.is_due(now) {
+                    visited.extend(schedule.next_due::<32>(now, lac_of).into_iter().flatten());
+                }
+                let (slot, average) = (&visited[first..], lines as usize / 100);
+                assert!((average / 2..=average * 3 / 2).contains(&slot.len()), "{lines}: {}", slot.len());
+                assert!(slot.iter().rev().is_sorted_by_key(|index| lac_of(ids(*index).0)));
+            }
+            visited.sort_unstable();
+            assert!(visited.into_iter().eq(0..lines));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn line_keeps_its_state_and_its_time_while_others_come_and_go(
+            changes in prop::collection::vec((6_000u32..7_000, any::<bool>()), 300),
+        ) {
+            let (mut schedule, mut now) = (ProbeSchedule::new(Duration::ZERO), Duration::ZERO);
+            let mut visits = BTreeMap::from_iter((6_000..7_000).step_by(2).map(|index| (index, Vec::new())));
+            visits.keys().for_each(|index| schedule.add(*index, ids(*index)));
+            let mut changes = changes.into_iter();
+            while now < Duration::from_secs(5) {
+                for index in schedule.next_due::<4>(now, lac_of).into_iter().flatten() {
+                    prop_assert_eq!(schedule.get_mut(index).map(|it| it.ids), visits.get(&index).map(|_| ids(index)));
+                    visits.entry(index).and_modify(|times| times.push(now.as_millis()));
+                }
+                match changes.next() {
+                    Some((index, true)) => _ = (schedule.add(index, ids(index)), visits.entry(index).or_default()),
+                    Some((index, false)) => _ = (schedule.remove(index), visits.remove(&index)),
+                    None => {}
+                }
+                now += schedule.wait(now);
+            }
+            for times in visits.values() {
+                prop_assert!(times.len() >= 2 && times.is_sorted_by(|a, b| b - a == 1_000), "{times:?}");
+            }
+        }
+    }
 
     #[test]
     fn thread_among_many_wakes_rarely_and_still_visits_each_line_once_a_second() {
         let (rounds, mut now) = (ProbeRounds { shard: 7, shards: 64 }, Duration::from_secs(50));
         let mut schedule = ProbeSchedule::new(now);
-        (1..=150).for_each(|id| schedule.add(TunnelId::new(7).zip(SessionId::new(id)).expect("not zero")));
+        (0..150).for_each(|index| schedule.add(index, ids(index)));
         let (mut visits, mut sleeps) = (BTreeMap::<_, Vec<_>>::new(), 0);
         while now < Duration::from_secs(60) {
             let (round, _) = rounds.current(&schedule, now);
             schedule
-                .next_due::<8>(round)
+                .next_due::<8>(round, lac_of)
                 .into_iter()
                 .flatten()
-                .for_each(|(ids, _)| visits.entry(ids).or_default().push(now));
+                .for_each(|index| visits.entry(index).or_default().push(now));
             sleeps += u32::from(!rounds.wait(&schedule, now).is_zero());
             now += rounds.wait(&schedule, now);
         }

@@ -59,8 +59,8 @@ impl TableVersion {
 /// A change of the state that a thread does not share.
 #[derive(Clone, Debug)]
 pub enum PrivateUpdate {
-    /// Starts or stops the probing of a line. The thread keeps that schedule outside its table.
-    Probe(SessionIds, bool),
+    /// Starts or stops the probing of the session at an index. The thread keeps that schedule outside its table.
+    Probe(u32, SessionIds, bool),
     /// Stores or removes a session's MPPE keys.
     Cipher(SessionIds, Option<Box<KeyCheckpoint>>),
     /// See [`crate::TableUpdate::Anchor`].
@@ -80,7 +80,7 @@ impl PrivateUpdate {
     /// The tunnel whose thread alone needs the change, or `None` if all threads need it.
     pub fn tunnel(&self) -> Option<TunnelId> {
         match self {
-            Self::Probe(ids, _) | Self::Cipher(ids, _) => Some(ids.0),
+            Self::Probe(_, ids, _) | Self::Cipher(ids, _) => Some(ids.0),
             Self::Anchor(..) | Self::Circuit(..) | Self::Attach(..) => None,
         }
     }

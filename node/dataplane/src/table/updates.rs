@@ -119,7 +119,7 @@ impl ForwardingTable {
     fn set_probed(&mut self, index: u32, is_probed: bool) {
         if self.entries.details.get(index).is_some_and(|details| details.is_probed != is_probed) {
             self.edit().details.get_mut(index).expect("just found").is_probed = is_probed;
-            self.record(PrivateUpdate::Probe(self.session(index).ids(), is_probed));
+            self.record(PrivateUpdate::Probe(index, self.session(index).ids(), is_probed));
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
+use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd};
 
 use libc::{c_int, msghdr, sockaddr_in, sockaddr_in6, sockaddr_storage, socklen_t};
@@ -150,6 +151,11 @@ impl ReceiveBatch {
             truncated: header.msg_hdr.msg_flags & libc::MSG_TRUNC != 0,
             segments: Segments::new(start..end, controls.segment.unwrap_or(length)),
         })
+    }
+
+    /// Returns one of the [`ReceivedMessage::segments`].
+    pub(crate) fn datagram(&self, range: Range<usize>) -> &[u8] {
+        &self.octets[range]
     }
 
     /// Returns the memory that holds all receive buffers.

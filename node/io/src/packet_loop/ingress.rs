@@ -47,6 +47,7 @@ impl Worker {
         if receive.lost() > 0 {
             self.probing.note_overflow(self.now);
         }
+        self.prefetch_probe_replies(receive, count);
         let listen = self.shard.sockets[socket].address;
         let mut datagrams = 0;
         for at in 0..count {

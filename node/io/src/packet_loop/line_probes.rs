@@ -1,19 +1,23 @@
 //! Sends the LCP echo probes that measure each line's loss and latency, and times their replies. See
 //! [`holdfast_dataplane::probe`].
 
+use std::hash::BuildHasher;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::downlink::HEADROOM;
 use holdfast_dataplane::probe::line_check::LineCheck;
-use holdfast_dataplane::probe::{self, EchoReply, FRAME_BYTES, ProbeRounds, ProbeSchedule, ReplyAction};
+use holdfast_dataplane::probe::{
+    self, EchoReply, FRAME_BYTES, ProbeRounds, ProbeSchedule, ReplyAction, ScheduledLine,
+};
+use holdfast_dataplane::routes::BuildTrustedKeyHasher;
 use holdfast_dataplane::uplink::ShardSettings;
-use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use holdfast_protocol::{SessionIds, TunnelId};
 
 use super::Worker;
 use super::anchored_sessions::PROBE_REPLY;
-use crate::batch::BATCH;
+use crate::batch::{BATCH, ReceiveBatch};
 use crate::clock;
 
 /// Maximum lines to check for a due probe per slot and loop iteration.
@@ -64,13 +68,6 @@ impl LineProbingState {
         }
     }
 
-    pub(super) fn set_probed(&mut self, ids: SessionIds, is_probed: bool) {
-        match is_probed {
-            true => self.schedule.add(ids),
-            false => self.schedule.remove(ids),
-        }
-    }
-
     /// How long the thread may sleep.
     pub(super) fn wait(&self, now: Duration) -> Duration {
         self.rounds.wait(&self.schedule, now)
@@ -102,8 +99,8 @@ impl Worker {
             for due in self.visit_lines(round, began).into_iter().flatten() {
                 if self.send_probe(due).is_some() {
                     has_sent = true;
-                } else if let Some(line) = self.probing.schedule.get_mut(due.ids) {
-                    line.forget_probes();
+                } else if let Some(line) = self.probing.schedule.get_mut(due.index) {
+                    line.prober.forget_probes();
                 }
             }
             if !self.probing.schedule.is_due(round) {
@@ -132,23 +129,25 @@ impl Worker {
         let has_own_loss =
             self.now < self.probing.local_loss_until || self.shard.own_loss.is_recent(self.now);
         let (table, is_uncertain) = (&self.table, !self.forwards || has_own_loss);
-        let lines = self.probing.schedule.next_due::<VISITS_PER_ROUND>(round).map(|it| {
-            let (ids, line) = it?;
-            if line.skip_visit(table.tunnel(ids.0.get())?.shared.plan()) {
-                return None;
-            }
-            line.session_index = table.find_session_at(line.session_index, ids.0.get(), ids.1.get())?;
-            Some((ids, line))
+        let schedule = &mut self.probing.schedule;
+        let lac_of = |id: TunnelId| {
+            table.tunnel(id.get()).map_or(0, |it| BuildTrustedKeyHasher::default().hash_one(it.peer) as u32)
+        };
+        let lines = schedule.next_due::<VISITS_PER_ROUND>(round, lac_of).map(|index| {
+            let ScheduledLine { ids, prober, .. } = schedule.get_mut(index?)?;
+            (!prober.skip_visit(table.tunnel(ids.0.get())?.shared.plan())).then_some((index?, *ids))
         });
-        // Prefetch the lines, which drop out of the CPU cache within a second. The cache misses overlap in
-        // this loop, but would be serialized between atomic updates.
-        for (_, line) in lines.iter().flatten() {
-            table.session(line.session_index).shared.fetch_for_probe();
+        // Prefetch the sessions, which drop out of the CPU cache within a second. The cache misses overlap in
+        // these loops, but would be serialized between atomic updates.
+        let indexes = lines
+            .map(|it| it.and_then(|(index, ids)| table.find_session_at(index, ids.0.get(), ids.1.get())));
+        for index in indexes.into_iter().flatten() {
+            table.session(index).shared.fetch_for_probe();
             self.probing.active_at = self.now;
         }
-        lines.map(|it| {
-            let (ids, line) = it?;
-            let index = line.session_index;
+        indexes.map(|index| {
+            let (index, &mut ScheduledLine { ids, prober: ref mut line, .. }) =
+                (index?, schedule.get_mut(index?)?);
             let session = table.session(index);
             let (shared, plan) = (&session.shared, table.tunnel_of(session).shared.plan());
             if is_uncertain {
@@ -191,6 +190,16 @@ impl Worker {
         Some(())
     }
 
+    /// Prepares for the probe replies among the `count` messages of a batch.
+    pub(super) fn prefetch_probe_replies(&mut self, receive: &ReceiveBatch, count: usize) {
+        if count > 1 && self.socket_pause.has_many_replies() {
+            let datagrams = (0..count).filter_map(|at| receive.get(at)).flat_map(|message| {
+                message.segments.map(move |range| (message.from, receive.datagram(range)))
+            });
+            probe::prefetch_replies::<BATCH>(&self.table, &mut self.probing.schedule, datagrams.take(BATCH));
+        }
+    }
+
     /// Handles a PPP frame if it answers a probe. Returns whether the session's actor needs the frame.
     pub(super) fn handle_probe_reply(&mut self, ids: SessionIds, frame: &[u8]) -> bool {
         if LineCheck::is_reply(frame) {
@@ -200,7 +209,8 @@ impl Worker {
             return true;
         };
         let index = self.table.find_session_again(ids.0.get(), ids.1.get());
-        let (Some(index), Some(line)) = (index, self.probing.schedule.get_mut(ids)) else {
+        let line = index.and_then(|index| self.probing.schedule.get_mut(index));
+        let Some((index, ScheduledLine { prober: line, .. })) = index.zip(line) else {
             return true;
         };
         let session = self.table.session(index);
@@ -268,12 +278,11 @@ impl Worker {
         let &[_, id, a, b, c, d, e, f, g, h] = record.first_chunk().ok_or(DropReason::Runt)?;
         let (tunnel, session) = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
         let index = self.table.find_session_again(tunnel, session);
-        let ids = TunnelId::new(tunnel).zip(SessionId::new(session));
-        let line = ids.and_then(|ids| self.probing.schedule.get_mut(ids));
+        let line = index.and_then(|index| self.probing.schedule.get_mut(index));
         let (index, line) = index.zip(line).ok_or(DropReason::UnknownSession)?;
         let relay_delay = Duration::from_micros(u32::from_be_bytes([e, f, g, h]).into());
         let arrived = clock::since_boot().saturating_sub(relay_delay);
-        let is_measured = line.measure(arrived, id, &self.table.session(index).shared.meter);
+        let is_measured = line.prober.measure(arrived, id, &self.table.session(index).shared.meter);
         is_measured.ok_or(DropReason::StrayProbeReply)
     }
 }

@@ -18,7 +18,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(10);
 /// A pause above [`PAUSE_MIN`] needs this long without subscriber data, so that it cannot delay a voice call.
 const QUIET_TIME: Duration = Duration::from_millis(100);
 /// The pause after a batch of probe replies. On average, half of it adds to a line's measured latency.
-const REPLY_PAUSE: Duration = Duration::from_micros(500);
+const REPLY_PAUSE: Duration = PAUSE_MIN;
 /// With fewer probe replies per second, that pause would collect too few of them to save a wake-up.
 const REPLIES_PER_SECOND_MIN: usize = 5_000;
 
@@ -67,26 +67,28 @@ impl L2tpSocketPause {
     /// Ends a batch of `datagrams`. `emptied` is its socket, if that is now empty.
     pub(super) fn end_batch(&mut self, now: Duration, datagrams: usize, emptied: Option<usize>) {
         let replies = self.batch_replies;
-        let has_many_replies = self.count_replies(now, replies) >= REPLIES_PER_SECOND_MIN;
+        self.count_replies(now, replies);
         let length = if datagrams == self.control {
             (self.is_control_busy && now >= self.not_before).then_some(self.length)
         } else {
             if self.length > PAUSE_MIN {
                 self.not_before = now + QUIET_TIME;
             }
-            (has_many_replies && datagrams == self.control + replies).then_some(REPLY_PAUSE)
+            (self.has_many_replies() && datagrams == self.control + replies).then_some(REPLY_PAUSE)
         };
         self.paused = emptied.zip(length);
     }
 
-    /// Returns the probe replies of the previous second.
-    fn count_replies(&mut self, now: Duration, replies: usize) -> usize {
+    pub(super) fn has_many_replies(&self) -> bool {
+        self.replies[0] >= REPLIES_PER_SECOND_MIN
+    }
+
+    fn count_replies(&mut self, now: Duration, replies: usize) {
         match now.as_secs().wrapping_sub(std::mem::replace(&mut self.replies_at_s, now.as_secs())) {
             0 => self.replies[1] += replies,
             1 => self.replies = [self.replies[1], replies],
             _ => self.replies = [0, replies],
         }
-        self.replies[0]
     }
 
     /// Leaves the paused socket out of the next poll(2), and returns the maximum timeout for that call.

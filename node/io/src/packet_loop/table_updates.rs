@@ -39,7 +39,8 @@ impl Worker {
 
     fn apply_private(&mut self, update: PrivateUpdate) {
         match update {
-            PrivateUpdate::Probe(ids, is_probed) => self.probing.set_probed(ids, is_probed),
+            PrivateUpdate::Probe(index, ids, true) => self.probing.schedule.add(index, ids),
+            PrivateUpdate::Probe(index, _, false) => self.probing.schedule.remove(index),
             PrivateUpdate::Attach(ids, is_attached) => self.on_attachment_change(ids, is_attached),
             PrivateUpdate::Cipher(..) | PrivateUpdate::Anchor(..) | PrivateUpdate::Circuit(..) => {}
         }
@@ -61,7 +62,9 @@ impl Worker {
         let (shard, shards) = (self.shard.settings.shard, self.shard.settings.shards);
         self.probing = LineProbingState::new(self.now, &self.shard.settings);
         for (ids, is_probed) in version.sessions().filter(|(ids, _)| ids.0.shard(shards) == shard) {
-            self.probing.set_probed(ids, is_probed);
+            if is_probed && let Some(index) = self.table.find_session(ids.0.get(), ids.1.get()) {
+                self.probing.schedule.add(index, ids);
+            }
             if self.table.circuits().get(ids).is_some_and(|circuit| circuit.is_attached()) {
                 self.ethernet.announcements.begin(ids);
             }
@@ -94,8 +97,10 @@ pub(super) mod tests {
     /// Whether the thread has the session in its table, and in its probe schedule.
     fn knows(worker: &mut Worker, id: u16) -> [bool; 2] {
         worker.apply_table_updates();
-        let line = worker.probing.schedule.get_mut((tunnel_id(4), session_id(id)));
-        [worker.table.find_session(4, id).is_some(), line.is_some()]
+        let is_scheduled = (0..9).any(|index| {
+            worker.probing.schedule.get_mut(index).is_some_and(|it| it.ids == (tunnel_id(4), session_id(id)))
+        });
+        [worker.table.find_session(4, id).is_some(), is_scheduled]
     }
 
     #[test]

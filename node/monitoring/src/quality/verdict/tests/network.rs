@@ -218,8 +218,8 @@ impl Line<'_> {
     fn prober(&self, meter: &LineQualityMeter) -> LineProber {
         let ids = (TunnelId::new(1).unwrap(), SessionId::new((self.seed >> 8) as u16 | 1).unwrap());
         let mut schedule = ProbeSchedule::new(Duration::ZERO);
-        schedule.add(ids);
-        let mut prober = *schedule.get_mut(ids).unwrap();
+        schedule.add(0, ids);
+        let mut prober = schedule.get_mut(0).unwrap().prober;
         for _ in 0..24 {
             if prober.visit(plan(1), meter) && self.off_since_s > 0 {
                 let id = prober.send(Duration::ZERO);
