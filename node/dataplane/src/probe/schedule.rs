@@ -224,16 +224,17 @@ mod tests {
         for lines in [100, 250, 3_000, 10_000, 100_000] {
             let mut schedule = ProbeSchedule::new(Duration::ZERO);
             (0..lines).for_each(|index| schedule.add(index, ids(index)));
-            let mut visited = Vec::new();
+            let (mut visited, mut sizes) = (Vec::new(), Vec::new());
             for now in (0..SLOTS).map(|slot| Duration::from_millis(slot * SLOT_MS)) {
                 let first = visited.len();
                 while schedule.is_due(now) {
                     visited.extend(schedule.next_due::<32>(now, lac_of).into_iter().flatten());
                 }
-                let (slot, average) = (&visited[first..], lines as usize / 100);
-                assert!((average / 2..=average * 3 / 2).contains(&slot.len()), "{lines}: {}", slot.len());
-                assert!(slot.iter().rev().is_sorted_by_key(|index| lac_of(ids(*index).0)));
+                sizes.push(visited.len() - first);
+                assert!(visited[first..].iter().rev().is_sorted_by_key(|index| lac_of(ids(*index).0)));
             }
+            sizes.sort_unstable();
+            assert!(sizes[99] <= (2 * sizes[0]).min(sizes[0] + 64), "{sizes:?}");
             visited.sort_unstable();
             assert!(visited.into_iter().eq(0..lines));
         }
