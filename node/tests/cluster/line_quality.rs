@@ -58,14 +58,17 @@ fn wait_for_probes(
     caller.until("the node probes the line", |_| count() >= enough);
 }
 
-/// Runs a command while the LAC keeps running, so that echo replies are not delayed.
-fn run_command(cluster: &TestCluster, caller: &mut ConnectedLac, node: u8, command: &str) -> String {
-    let args = Vec::from_iter(command.split(' '));
+/// Does something while the LAC keeps running, so that echo replies are not delayed.
+fn beside_lac<T: Send>(caller: &mut ConnectedLac, work: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| {
-        let thread = scope.spawn(|| cluster.printed(node, &args));
+        let thread = scope.spawn(work);
         caller.until("the command ends", |_| thread.is_finished());
         thread.join().unwrap()
     })
+}
+
+fn run_command(cluster: &TestCluster, caller: &mut ConnectedLac, node: u8, command: &str) -> String {
+    beside_lac(caller, || cluster.printed(node, &Vec::from_iter(command.split(' '))))
 }
 
 /// Returns a user's session, the counts of probes, losses and replies on its line, and the lowest latency in
@@ -224,10 +227,10 @@ fn only_the_owner_probes_a_sequenced_session() {
     let cluster = TestCluster::new();
     let _nodes = cluster.start_three();
     let (mut caller, probes, owner, arrival) = dial_via_non_owner(&cluster, true);
-    let taken = |node| cluster.counter(node, "groups_taken_total");
-    let before = [1, 2, 3].map(taken);
+    let taken = || [1, 2, 3].map(|node| cluster.counter(node, "groups_taken_total"));
+    let before = beside_lac(&mut caller, taken);
     caller.until("the line is measured", |caller| session(&cluster, caller, arrival, 257).1[0] >= 6);
-    let has_moved = [1, 2, 3].map(taken) != before;
+    let has_moved = beside_lac(&mut caller, taken) != before;
     assert!(has_moved || probes.lock().unwrap()[&1].iter().all(|node| *node == owner));
     assert!(has_moved || session(&cluster, &mut caller, arrival, 257).1[1] == 0);
 }
