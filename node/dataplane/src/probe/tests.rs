@@ -5,6 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::SessionTotals;
+use crate::samples::entries::{session_id, tunnel_id};
 
 const PLAN: ProbeSettings = ProbeSettings { node: 7, interval_s: 1, is_prober: true, keepalive_s: 0 };
 const MS: Duration = Duration::from_millis(1);
@@ -226,6 +227,27 @@ fn long_interval_needs_full_visits_only_around_each_probe() {
     };
     assert_eq!(run(false), (100, vec![40, 90], 5));
     assert_eq!(run(true), (10, vec![40, 90], 5));
+}
+
+#[test]
+fn sessions_are_scheduled_once_per_second_and_evenly_spread() {
+    let mut schedule = ProbeSchedule::new(Duration::ZERO);
+    let ids = |number: u16| (tunnel_id(1 + number % 7), session_id(number));
+    (1..=10_000).for_each(|number| schedule.add(u32::from(number) - 1, ids(number)));
+    let (mut visits, mut now) = (std::collections::BTreeMap::<_, Vec<_>>::new(), Duration::ZERO);
+    while now < 3_000 * MS {
+        let mut at_once = 0;
+        while schedule.is_due(now) {
+            for index in schedule.next_due::<32>(now, |_| 0).into_iter().flatten() {
+                visits.entry(index).or_default().push(now.as_millis());
+                at_once += 1;
+            }
+        }
+        assert!((60..=140).contains(&at_once), "{at_once}");
+        now += schedule.wait(now);
+    }
+    assert_eq!(visits.len(), 10_000);
+    assert!(visits.values().all(|at| at[..] == [at[0], at[0] + 1_000, at[0] + 2_000]));
 }
 
 proptest! {
