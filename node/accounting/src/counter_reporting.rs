@@ -6,8 +6,10 @@
 
 mod majority_wait;
 mod missing_report_warning;
+mod partial_rounds;
 mod throughput_average;
 
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
@@ -26,6 +28,7 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
+use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 
 use self::throughput_average::RateWindow;
@@ -48,9 +51,6 @@ const EARLY_REPORT_PAUSE: Duration = Duration::from_millis(250);
 
 /// How long a report waits for the table's thread, which hangs while the disk stalls.
 const TABLE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// With more sessions than this, [`CounterCheckpoint::update`] does nothing.
-const UPDATE_SESSIONS_MAX: usize = 131_072;
 
 /// Rounds after which a new process has the other members' counters. They send these to a reconnected member
 /// in their own next round.
@@ -87,14 +87,17 @@ pub struct CounterCheckpoint {
     loaded_at: Duration,
     /// Held for a whole round, so that older totals never replace newer ones.
     round: Arc<tokio::sync::Mutex<CheckpointRoundState>>,
-    /// Held while the files are written, which outlasts the round if the disk stalls.
-    writing: Arc<tokio::sync::Mutex<()>>,
+    /// Held while the files are written, which outlasts the round if the disk stalls. `true` if the last write has
+    /// succeeded. Otherwise a file may end within a line, and an appended line would lengthen its last number.
+    writing: Arc<tokio::sync::Mutex<bool>>,
     /// How often this process has updated the totals, not counting early reports.
     written: AtomicU32,
     /// When [`Self::refresh`] was last due.
     refreshed: Mutex<Duration>,
     /// The published totals by Acct-Session-Id, including the other members' reports.
     shown: Mutex<TotalsSnapshot>,
+    /// The totals that [`Self::update`] has published since `shown`.
+    updated: Mutex<HashMap<CompactString, TrafficTotals>>,
     rates: Mutex<RateWindow>,
 }
 
@@ -120,6 +123,7 @@ impl CounterCheckpoint {
             written: AtomicU32::new(0),
             refreshed: Mutex::default(),
             shown: Mutex::default(),
+            updated: Mutex::default(),
             rates: Mutex::default(),
         }
     }
@@ -131,7 +135,14 @@ impl CounterCheckpoint {
 
     /// A session's totals as last written, by its accounting id.
     pub fn totals(&self, id: &str) -> TrafficTotals {
-        self.shown.lock().of(id)
+        let updated = self.updated.lock().get(id).copied();
+        updated.unwrap_or_else(|| self.shown.lock().of(id))
+    }
+
+    /// The dropped packets of all sessions at the last round, by accounting ID.
+    pub fn all_drops(&self) -> HashMap<CompactString, u64> {
+        let sums = self.shown.lock().sums.clone();
+        sums.iter().map(|(id, sum)| (id.into(), sum.shown.drops)).collect()
     }
 
     /// Returns whether [`Self::totals`] are at least as high as any totals reported before. Just after a
@@ -154,14 +165,6 @@ impl CounterCheckpoint {
             is_due
         };
         if is_due && self.common.directory.sessions() <= REFRESH_SESSIONS_MAX {
-            self.write_within(self.disk_timeout()).await;
-        }
-    }
-
-    /// Writes the totals for an operator's command, unless there are so many sessions that this would take
-    /// about a second.
-    pub async fn update(self: &Arc<Self>) {
-        if self.common.directory.sessions() <= UPDATE_SESSIONS_MAX {
             self.write_within(self.disk_timeout()).await;
         }
     }
@@ -198,20 +201,25 @@ impl CounterCheckpoint {
             (round, files)
         };
         let (round, files) = spawn_blocking(|| TASK.catch(report)).await.ok()??;
-        let stored = timeout(disk_timeout, self.store(files)).await;
-        if let Err(error) = stored.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-            self.common.metrics.count(Counter::CounterWritesFailed);
-            let is_reported =
-                self.common.members.as_ref().is_some_and(|members| !members.peers().connected().is_empty());
-            let effect = match is_reported {
-                true => "the other members keep this node's counters",
-                false => "the displayed counters are not updated",
-            };
-            throttled!(warn, %error, "cannot write the traffic counter checkpoint; {effect}");
-            is_reported.then_some(())?;
-        }
+        self.check_stored(timeout(disk_timeout, self.store(files)).await)?;
         self.publish(round.reported.clone());
         Some(())
+    }
+
+    /// Returns `None` if the totals would not survive this process: they are neither on disk nor with another member.
+    fn check_stored(&self, stored: Result<io::Result<()>, Elapsed>) -> Option<()> {
+        let Err(error) = stored.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) else {
+            return Some(());
+        };
+        self.common.metrics.count(Counter::CounterWritesFailed);
+        let is_reported =
+            self.common.members.as_ref().is_some_and(|members| !members.peers().connected().is_empty());
+        let effect = match is_reported {
+            true => "the other members keep this node's counters",
+            false => "the displayed counters are not updated",
+        };
+        throttled!(warn, %error, "cannot write the traffic counter checkpoint; {effect}");
+        is_reported.then_some(())
     }
 
     fn count_live(&self) -> Vec<(CompactString, TrafficTotals)> {
@@ -282,12 +290,13 @@ impl CounterCheckpoint {
 
     async fn store(&self, files: Vec<(&'static str, String)>) -> io::Result<()> {
         let dir = self.common.config.load().node.data_dir.clone();
-        let writing = self.writing.clone().lock_owned().await;
+        let mut is_intact = self.writing.clone().lock_owned().await;
         let write = move || {
-            let _writing = writing;
-            files
+            let written = files
                 .into_iter()
-                .try_for_each(|(name, text)| atomic_file::replace(&dir.join(name), text.as_bytes()))
+                .try_for_each(|(name, text)| atomic_file::replace(&dir.join(name), text.as_bytes()));
+            *is_intact = written.is_ok();
+            written
         };
         spawn_blocking(write).await?
     }

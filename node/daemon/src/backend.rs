@@ -132,21 +132,11 @@ impl ProcessState {
     }
 }
 
-/// How fresh the traffic counters in the reports on sessions are.
-#[derive(Clone, Copy, Debug)]
-enum CounterFreshness {
-    /// The counters are checkpointed for each request, unless there are too many sessions for that.
-    Exact,
-    /// The counters may be as old as the last regular checkpoint.
-    Recent,
-}
-
 /// Implements the management requests for this node.
 #[derive(Clone)]
 pub struct NodeBackend {
     pub(super) shared: Arc<NodeHandles>,
     pub(super) process: Arc<ProcessState>,
-    counters: CounterFreshness,
     stop: mpsc::Sender<StopReason>,
     pub(super) source: ConfigSource,
     pub(super) log: LogLevelHandle,
@@ -166,13 +156,7 @@ impl NodeBackend {
         source: ConfigSource,
         log: LogLevelHandle,
     ) -> Self {
-        Self { shared, process, stop, source, log, counters: CounterFreshness::Exact }
-    }
-
-    /// Returns a backend with less fresh traffic counters, for clients that may send many requests per
-    /// second.
-    pub fn for_frequent_requests(&self) -> Self {
-        Self { counters: CounterFreshness::Recent, ..self.clone() }
+        Self { shared, process, stop, source, log }
     }
 
     /// Reloads the configuration, and applies the settings that can change at run time.
@@ -225,15 +209,9 @@ impl NodeBackend {
         result.unwrap_or_else(|_| (published.table_ms(), published.elapsed_ms()))
     }
 
-    /// Brings the sessions' traffic counters up to date.
+    /// Brings the traffic counters of all sessions up to date, if that is cheap.
     pub(super) async fn update_counters(&self) {
-        let update = async {
-            match self.counters {
-                CounterFreshness::Exact => self.process.checkpoint.update().await,
-                CounterFreshness::Recent => self.process.checkpoint.refresh().await,
-            }
-        };
-        frozen_queries::unless_hung(&self.process, update).await;
+        frozen_queries::unless_hung(&self.process, self.process.checkpoint.refresh()).await;
     }
 
     /// Builds one page of the session list. `now` is the result of [`Self::table_time`].

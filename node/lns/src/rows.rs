@@ -89,6 +89,7 @@ pub fn prefetch<'a>(rows: impl Iterator<Item = &'a Arc<SessionRow>> + Clone) {
             user,
             row.acct_session_id.bytes().next(),
             row.calling_number.first().copied(),
+            row.grant.addresses.first().and_then(|prefix| prefix.address.first().copied()),
         ));
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn spawn(node: &mut RunningNode, backend: &Arc<NodeBackend>, stop: mp
     tasks.spawn(Task::essential("freeze"), &(sources, stop), stop_when_freeze_ends);
     tasks.spawn(Task::essential("aggregate-reloads"), &shared.common, aggregates::regroup_after_reloads);
 
-    let all_members = MemberRpc::start(backend.for_frequent_requests());
+    let all_members = MemberRpc::start(backend.clone());
     holdfast_daemon::background::spawn(tasks, &all_members, std::mem::take(coa));
     if let Some(web) = &front.web {
         web.hand_over(all_members);

@@ -1,7 +1,7 @@
 //! Builds the pages of the tunnel and session lists.
 
 use holdfast_api::{TunnelInfo, TunnelOrSessionId};
-use holdfast_cluster::records::{TunnelRow, TunnelState};
+use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
 use holdfast_cluster::{Initiator, NodeId, Table};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -32,11 +32,11 @@ pub(super) fn rows_after(table: &Table, after: Option<TunnelOrSessionId>, limit:
 /// table's thread does not have to scan every session.
 pub(crate) fn list_sessions(shared: &NodeHandles, user: Option<&[u8]>) -> Vec<FoundSession> {
     let users = shared.engine.subscribers.users.load_full();
-    shared.directory.select(usize::MAX, |_, facts| {
-        let row = &facts.row;
+    let matches = |_, row: &SessionRow| {
         let is_of = |user| row.user().is_some_and(|name| users.same_user().matches(name, user));
         user.is_none_or(is_of) && SessionKind::of(row).is_listed()
-    })
+    };
+    shared.directory.select_among(usize::MAX, |_, _| true, matches)
 }
 
 /// Returns the first `limit` sessions whose IDs follow `after`, sorted by ID.

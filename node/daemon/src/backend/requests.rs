@@ -1,14 +1,18 @@
 //! Dispatches the requests of the control socket.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use holdfast_api::server::ITEMS_PER_PAGE;
 use holdfast_api::{
-    Answer, ApiBackend, ApiError, InterceptOperation, OperatorAction, Reply, Request, TunnelOrSessionId,
+    Answer, ApiBackend, ApiError, InterceptOperation, OperatorAction, Order, Page, Reply, Request,
+    SessionInfo, TunnelOrSessionId,
 };
+use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_telemetry::names;
 
 use super::{NodeBackend, find_session};
+use crate::cluster::frozen_queries::unless_hung;
 use crate::commands::shutdown;
 
 impl ApiBackend for NodeBackend {
@@ -16,17 +20,24 @@ impl ApiBackend for NodeBackend {
         Ok(match request {
             Request::Tunnels => Answer::page(self.tunnels(after, ITEMS_PER_PAGE).await?, Reply::Tunnel),
             Request::Sessions { user } => {
-                Answer::page(self.sessions(user.as_deref(), after, ITEMS_PER_PAGE).await?, Reply::Session)
+                self.with_current_counters(self.sessions(user.as_deref(), after, ITEMS_PER_PAGE).await?).await
             }
             Request::Select { selection } => {
-                Answer::page(self.select(&selection, after, ITEMS_PER_PAGE).await?, Reply::Session)
+                self.with_current_counters(self.select(&selection, after, ITEMS_PER_PAGE).await?).await
             }
             Request::Rank { list, order, top } => {
-                Answer::list(self.rank_list(&list, order, top).await?, Reply::Session)
+                let mut ranked = self.rank_list(&list, order, top).await?;
+                self.update_counters_of(&mut ranked).await;
+                if order == Order::Drops {
+                    ranked.sort_by_key(|info| Reverse(info.drops));
+                }
+                Answer::list(ranked, Reply::Session)
             }
             Request::Sites => Answer::list(self.sites().await?, Reply::Site),
             Request::Pseudowires => Answer::list(self.pseudowires().await?, Reply::Pseudowire),
-            Request::Find { who } => Answer::list(self.find(&who).await?, Reply::Session),
+            Request::Find { who } => {
+                self.with_current_counters(Page { items: self.find(&who).await?, after: None }).await
+            }
             Request::Lacs => Answer::list(self.lacs().await?, Reply::Lac),
             Request::Problems => Answer::list(self.problems().await?, Reply::Problem),
             Request::Dismiss { subject, code } => {
@@ -57,7 +68,12 @@ impl ApiBackend for NodeBackend {
                 Answer::Trace(self.trace(request, Duration::from_secs(seconds)).await?)
             }
             Request::Status { counters } => Reply::Status(Box::new(self.status(counters).await?)).into(),
-            Request::Why { who, all } => Reply::Why(Box::new(self.why(&who, all).await?)).into(),
+            Request::Why { who, all } => {
+                let mut report = self.why(&who, all).await?;
+                self.update_counters_of(&mut report.sessions).await;
+                self.update_counters_of(&mut report.elsewhere).await;
+                Reply::Why(Box::new(report)).into()
+            }
             Request::Holder { address, at_unix_s } => {
                 Reply::Holder(Box::new(self.holder(address, None, at_unix_s).await?)).into()
             }
@@ -111,5 +127,31 @@ impl ApiBackend for NodeBackend {
     fn user_of(&self, id: TunnelOrSessionId) -> Option<String> {
         let (_, row) = find_session(&self.shared, id)?;
         row.user().map(names::text)
+    }
+}
+
+impl NodeBackend {
+    async fn with_current_counters(&self, mut page: Page<SessionInfo>) -> Answer {
+        self.update_counters_of(&mut page.items).await;
+        Answer::page(page, Reply::Session)
+    }
+
+    /// The web server does without this, because its clients may ask far more often than a disk can sync.
+    async fn update_counters_of(&self, sessions: &mut [SessionInfo]) {
+        let checkpoint = &self.process.checkpoint;
+        let identify = |info: &SessionInfo| {
+            let ids = TunnelId::new(info.tunnel_id).zip(SessionId::new(info.session_id))?;
+            Some((ids, info.acct_session_id.clone()))
+        };
+        unless_hung(&self.process, checkpoint.update(sessions.iter().filter_map(identify).collect())).await;
+        for info in sessions {
+            let totals = checkpoint.totals(&info.acct_session_id);
+            (info.rx_packets, info.rx_octets) = (totals.rx_packets, totals.rx_octets);
+            (info.tx_packets, info.tx_octets) = (totals.tx_packets, totals.tx_octets);
+            // A diagnosis has asked all nodes for their drops.
+            if info.diagnosis.is_none() {
+                info.drops = totals.drops;
+            }
+        }
     }
 }

@@ -91,9 +91,9 @@ type ReplyChunk = (bool, Vec<u8>);
 
 impl MemberRpc {
     /// Starts handling requests from the other members. Must be called inside a tokio runtime.
-    pub fn start(backend: NodeBackend) -> Arc<Self> {
+    pub fn start(backend: Arc<NodeBackend>) -> Arc<Self> {
         let all = Arc::new(Self {
-            backend: Arc::new(backend),
+            backend,
             runtime: Handle::current(),
             answering: Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX)),
             open: PendingReplies::default(),

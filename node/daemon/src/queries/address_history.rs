@@ -40,8 +40,8 @@ pub(crate) fn find(
     let address = address.to_canonical();
     let mut search = AddressHolderSearch::new(address, at_unix_s, now.as_secs());
     let has_address =
-        |row: &SessionRow| row.is_open() && CallRecord::networks_of(row).any(|net| net.contains(&address));
-    for (ids @ (tunnel, _), row) in shared.directory.select(usize::MAX, |_, facts| has_address(&facts.row)) {
+        |_, row: &SessionRow| row.is_open() && CallRecord::networks_of(row).any(|net| net.contains(&address));
+    for (ids @ (tunnel, _), row) in shared.directory.select_among(usize::MAX, |_, _| true, has_address) {
         let row = shared.config.load().login.routed(&row);
         let mut record = CallRecord::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;

@@ -3,16 +3,20 @@
 use std::cmp::Reverse;
 
 use holdfast_api::{ApiError, Order, Request, SessionInfo};
+use holdfast_cluster::records::SessionRow;
+use holdfast_lns::rows;
 
-use super::search::FoundSession;
+use super::search::{self, FoundSession};
 use super::search_pages::Search;
 use super::why;
 use crate::NodeBackend;
 
+const PREFETCHED_ROWS: usize = 64;
+
 impl NodeBackend {
     /// The first `top` of the sessions that match.
     pub async fn rank(&self, search: Search, order: Order, top: usize) -> Result<Vec<SessionInfo>, ApiError> {
-        self.with_sessions(search, move |node, found| node.top_of(found, order, top)).await
+        self.with_sessions(search, move |node, found| node.top_of(&found, order, top)).await
     }
 
     /// Ranks the sessions that the request `list` would return.
@@ -33,32 +37,29 @@ impl NodeBackend {
             }
             Request::Select { selection } => {
                 let (node, found) = (self.clone(), self.selected_rows(selection, None, usize::MAX).await?);
-                why::blocking(move || Ok(node.top_of(found, order, top))).await
+                why::blocking(move || Ok(node.top_of(&found, order, top))).await
             }
             _ => Err(ApiError::bad_request("only a list of sessions can be ranked")),
         }
     }
 
     /// Builds the reports of the winners only, because a report costs far more than a key.
-    fn top_of(&self, mut found: Vec<FoundSession>, order: Order, top: usize) -> Vec<SessionInfo> {
-        if order != Order::Age {
-            // The counters are sorted by this ID, so consecutive lookups stay in the CPU's cache.
-            found.sort_by_cached_key(|(_, row)| row.acct_session_id.clone());
-        }
+    fn top_of(&self, found: &[FoundSession], order: Order, top: usize) -> Vec<SessionInfo> {
         let counters = &self.process.checkpoint;
-        let key = |(_, row): &FoundSession| match order {
-            Order::Rate => counters.rate(&row.acct_session_id).into_iter().flatten().sum(),
-            Order::Drops => counters.totals(&row.acct_session_id).drops,
-            Order::Age => u64::MAX - row.created_ms,
+        let by_id = match order {
+            Order::Rate => Some(counters.all_rates()),
+            Order::Drops => Some(counters.all_drops()),
+            Order::Age => None,
         };
-        let mut ranked =
-            Vec::from_iter(found.iter().enumerate().map(|(at, it)| (Reverse(key(it)), it.0, at)));
-        if top < ranked.len() {
-            ranked.select_nth_unstable(top);
-            ranked.truncate(top);
+        let key = |row: &SessionRow| match &by_id {
+            Some(values) => values.get(row.acct_session_id.as_str()).copied().unwrap_or(0),
+            None => u64::MAX - row.created_ms,
+        };
+        let mut ranked = Vec::with_capacity(found.len());
+        for batch in found.chunks(PREFETCHED_ROWS) {
+            rows::prefetch(batch.iter().map(|(_, row)| row));
+            ranked.extend(batch.iter().map(|session @ (ids, row)| ((Reverse(key(row)), *ids), session)));
         }
-        ranked.sort_unstable();
-        let report = why::session_info_builder(&self.shared, &self.process);
-        ranked.into_iter().map(|(.., at)| report(&found[at])).collect()
+        search::lowest(ranked, top).map(why::session_info_builder(&self.shared, &self.process)).collect()
     }
 }

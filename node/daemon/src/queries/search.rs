@@ -9,6 +9,7 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_table::indexes::directory::SessionIndexEntry;
 use holdfast_table::indexes::search_fields;
 
 use super::local_diagnosis::pack_session_ids;
@@ -50,6 +51,16 @@ pub(crate) fn sort_and_limit(mut found: Vec<FoundSession>) -> Vec<FoundSession> 
     found
 }
 
+/// Returns the `most` items with the lowest keys, in that order.
+pub(crate) fn lowest<K: Ord + Copy, T>(mut keyed: Vec<(K, T)>, most: usize) -> impl Iterator<Item = T> {
+    if most < keyed.len() {
+        keyed.select_nth_unstable_by_key(most, |(key, _)| *key);
+        keyed.truncate(most);
+    }
+    keyed.sort_unstable_by_key(|(key, _)| *key);
+    keyed.into_iter().map(|(_, item)| item)
+}
+
 /// Returns the sessions that match with exactly this quality, or whose LAC does.
 pub(crate) fn matching(
     shared: &NodeHandles,
@@ -63,14 +74,17 @@ pub(crate) fn matching(
     }
     // A LAC has no realm, so the realms are checked for each of its sessions.
     let tunnels = tunnels(shared, &query.clone().within(None), quality);
-    shared.directory.select(query.enough(), |ids, facts| {
-        let is_candidate = facts.is_connecting || lookup.includes(&facts.terms);
+    let is_candidate = |(tunnel, _), facts: &SessionIndexEntry| {
+        facts.is_connecting || lookup.includes(&facts.terms) || tunnels.contains(&tunnel)
+    };
+    shared.directory.select_among(query.enough(), is_candidate, |ids, row| {
+        let call = identity(ids, row, names);
+        let is_of_lac = tunnels.contains(&ids.0) && query.permits(&call);
         let is_match = || {
             let vrf = &shared.directory.vrfs().name(ids);
-            query.matches(&SearchableCallFields { vrf, ..identity(ids, &facts.row, names) }) == Some(quality)
+            query.matches(&SearchableCallFields { vrf, ..call }) == Some(quality)
         };
-        let is_of_lac = tunnels.contains(&ids.0) && query.permits(&identity(ids, &facts.row, names));
-        (is_of_lac || (is_candidate && is_match())) && SessionKind::of(&facts.row).is_listed()
+        (is_of_lac || is_match()) && SessionKind::of(row).is_listed()
     })
 }
 

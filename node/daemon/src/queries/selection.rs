@@ -116,14 +116,14 @@ impl Selector {
     fn matches_row(&self, row: &SessionRow) -> bool {
         let wanted = &self.selection;
         let is_in = |vrf: &str| row.grant.vrf.as_ref().map_or(DEFAULT_VRF, |own| &own.name) == vrf;
-        let realm = row.user().and_then(|user| self.config.login.realm_of(user));
+        let realm = || row.user().and_then(|user| self.config.login.realm_of(user));
         wanted.vrf.as_deref().is_none_or(is_in)
             && wanted
                 .policy
                 .as_ref()
                 .is_none_or(|name| stored_names(&row.grant.service.policy).any(|own| own == name))
             && wanted.realm.as_ref().is_none_or(|name| {
-                realm.is_some_and(|own| names::eq_folded(own, name.trim_prefix('@').as_bytes()))
+                realm().is_some_and(|own| names::eq_folded(own, name.trim_prefix('@').as_bytes()))
             })
             && self.networks.iter().all(|(vrf, nets)| {
                 is_in(vrf)

@@ -75,11 +75,11 @@ impl NodeBackend {
         let (node, name) = (self.clone(), self.qualify_gone_lac(name.to_owned()));
         why::blocking(move || {
             let (_, tunnels) = super::quality::resolve_lac(&node.shared, &name)?;
-            let mut all = node.shared.directory.select(usize::MAX, |ids, facts| {
-                tunnels.contains(&ids.0) && SessionKind::of(&facts.row).is_listed()
-            });
-            all.sort_unstable_by(|(id, one), (next, other)| (one.user(), id).cmp(&(other.user(), next)));
-            let page = all.iter().take(rows.end).skip(rows.start);
+            let is_listed = |_, row: &_| SessionKind::of(row).is_listed();
+            let all =
+                node.shared.directory.select_among(usize::MAX, |ids, _| tunnels.contains(&ids.0), is_listed);
+            let keyed = all.iter().map(|session @ (ids, row)| ((row.user(), *ids), session));
+            let page = search::lowest(keyed.collect(), rows.end).skip(rows.start);
             Ok((page.map(why::session_info_builder(&node.shared, &node.process)).collect(), all.len()))
         })
         .await

@@ -11,6 +11,8 @@
 //! * The process forwarded `COUNTED`, and the node's earlier processes forwarded at least `BASE`. The last
 //!   `COUNTED` is left out where it follows from `TOTALS`.
 //!
+//! A later line for the same session and node has higher numbers, and replaces the earlier one.
+//!
 //! The keeper process and the previous release read and write a line only up to `TOTALS`.
 
 use std::fmt::{Display, Write as _};

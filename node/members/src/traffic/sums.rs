@@ -61,7 +61,7 @@ impl TotalsBySession {
     }
 
     /// Each session with its totals here and in `before`.
-    pub(super) fn paired_with<'a>(
+    pub fn paired_with<'a>(
         &'a self,
         before: &'a Self,
     ) -> impl Iterator<Item = (&'a str, OwnAndShownTotals, OwnAndShownTotals)> {
@@ -73,7 +73,8 @@ impl TotalsBySession {
         })
     }
 
-    fn iter(&self) -> impl Iterator<Item = (&str, OwnAndShownTotals)> {
+    /// All sessions, in the order of their IDs.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, OwnAndShownTotals)> {
         self.offsets.iter().map(|offsets| (self.id(offsets), self.sum(offsets)))
     }
 

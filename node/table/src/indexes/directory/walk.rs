@@ -9,6 +9,7 @@ use std::sync::Arc;
 use dashmap::mapref::multiple::RefMulti;
 use holdfast_cluster::records::SessionRow;
 use holdfast_dataplane::SharedSessionState;
+use holdfast_lns::rows;
 use holdfast_protocol::SessionIds;
 
 use super::{SessionIndexEntry, TunnelSessionIndex};
@@ -40,14 +41,32 @@ impl TunnelSessionIndex {
         most: usize,
         matches: impl Fn(SessionIds, &SessionIndexEntry) -> bool,
     ) -> Vec<(SessionIds, Arc<SessionRow>)> {
-        let sessions = self.scan();
-        let matching = sessions.filter(|entry| matches(*entry.key(), entry.value()));
-        matching.take(most).map(|entry| (*entry.key(), entry.row.clone())).collect()
+        self.select_among(most, matches, |_, _| true)
+    }
+
+    /// Like [`Self::select`], for a predicate that reads many rows. Those of the candidates are prefetched for it.
+    pub fn select_among(
+        &self,
+        most: usize,
+        is_candidate: impl Fn(SessionIds, &SessionIndexEntry) -> bool,
+        matches: impl Fn(SessionIds, &SessionRow) -> bool,
+    ) -> Vec<(SessionIds, Arc<SessionRow>)> {
+        let (mut batches, mut found) = (self.scan(), Vec::new());
+        while found.len() < most
+            && let Some(mut batch) = batches.next()
+        {
+            batch.retain(|entry| is_candidate(*entry.key(), entry.value()));
+            rows::prefetch(batch.iter().map(|entry| &entry.row));
+            let matching = batch.iter().filter(|entry| matches(*entry.key(), &entry.row));
+            found.extend(matching.map(|entry| (*entry.key(), entry.row.clone())));
+        }
+        found.truncate(most);
+        found
     }
 
     /// Calls `visit` for every session. The callback runs under a lock, and can block the table thread.
     pub fn for_each_session(&self, mut visit: impl FnMut(SessionIds, &SessionIndexEntry)) {
-        for entry in self.scan() {
+        for entry in self.scan().flatten() {
             visit(*entry.key(), entry.value());
         }
     }
@@ -58,16 +77,15 @@ impl TunnelSessionIndex {
         all.map(|ended| (ended.key().clone(), ended.shared.clone())).collect()
     }
 
-    fn scan(&self) -> impl Iterator<Item = RefMulti<'_, SessionIds, Box<SessionIndexEntry>>> {
+    fn scan(&self) -> impl Iterator<Item = Vec<RefMulti<'_, SessionIds, Box<SessionIndexEntry>>>> {
         let mut entries = self.sessions.iter();
-        let batches = std::iter::from_fn(move || {
+        std::iter::from_fn(move || {
             let batch: Vec<_> = entries.by_ref().take(BATCH).collect();
             for facts in &batch {
                 black_box((facts.terms, facts.is_connecting));
             }
             (!batch.is_empty()).then_some(batch)
-        });
-        batches.flatten()
+        })
     }
 
     fn copy(&self, ids: &[SessionIds]) -> Vec<PrefetchedSession> {
