@@ -25,8 +25,10 @@ use super::plan::LoadGeneratorConfig;
 
 /// Requested socket buffer size. Without privileges, the kernel's limit applies.
 const SOCKET_BUFFER_SIZE: usize = 16 << 20;
-/// Maximum number of datagrams read from one socket before the next socket is served.
-const BATCH: usize = 64;
+/// Maximum number of datagrams read from one socket in one turn of the loop. On a busy host, all sessions of a LAC
+/// ping in each turn. If a turn read fewer replies than that, the LNS's acknowledgements would wait in an ever
+/// longer queue, and the LAC would give up its tunnels.
+const BATCH: usize = 4_096;
 const MAX_DATAGRAM: usize = 65_535;
 /// A longer line cannot be a real command, so it stops the simulator.
 const MAX_LINE: usize = 1 << 20;
