@@ -11,6 +11,7 @@ mod aggregate;
 mod audit;
 mod changes;
 mod coa;
+mod counters;
 mod fixture;
 mod intercepts;
 mod ipv6;

@@ -18,10 +18,23 @@ const RATE_PERIOD_MIN: Duration = Duration::from_secs(4);
 #[derive(Clone, Debug, Default)]
 pub(super) struct RateWindow {
     first: TotalsSnapshot,
+    /// The next `first`. Queries can trigger rounds in quick succession, and a rate between two of them would be
+    /// meaningless.
+    next: TotalsSnapshot,
     last: TotalsSnapshot,
 }
 
 impl RateWindow {
+    fn advance(&mut self, last: TotalsSnapshot) {
+        if last.at >= self.next.at + RATE_PERIOD_MIN {
+            let first = std::mem::replace(&mut self.next, last.clone());
+            if last.at >= self.first.at + RATE_PERIOD {
+                self.first = first;
+            }
+        }
+        self.last = last;
+    }
+
     /// The upstream and downstream rates in bit/s of a session with these totals at the window's ends.
     fn rate(&self, first: TrafficTotals, last: TrafficTotals) -> Option<[u64; 2]> {
         let time = self.last.at.checked_sub(self.first.at).filter(|_| !self.first.at.is_zero())?;
@@ -62,13 +75,24 @@ impl CounterCheckpoint {
 
     /// Moves the end of the window to the published totals.
     pub(super) fn sample_rates(&self) {
-        let mut window = self.rates.lock();
-        let before = std::mem::replace(&mut window.last, self.shown.lock().clone());
-        let at = window.last.at;
-        // Queries can trigger rounds in quick succession, and a rate over so short a time would be
-        // meaningless.
-        if at >= window.first.at + RATE_PERIOD && at >= before.at + RATE_PERIOD_MIN {
-            window.first = before;
+        let shown = self.shown.lock().clone();
+        self.rates.lock().advance(shown);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rate_covers_4_to_20_seconds_however_often_the_totals_are_published() {
+        for pause in 1..=10 {
+            let (mut window, start) = (RateWindow::default(), 100);
+            for now in (start..200).step_by(pause) {
+                window.advance(TotalsSnapshot { at: Duration::from_secs(now), ..TotalsSnapshot::default() });
+                let covered = (window.last.at - window.first.at).as_secs();
+                assert!(now < start + 4 || (4..=20).contains(&covered), "{covered} s, every {pause} s");
+            }
         }
     }
 }
