@@ -139,10 +139,12 @@ impl CounterCheckpoint {
         updated.unwrap_or_else(|| self.shown.lock().of(id))
     }
 
-    /// The dropped packets of all sessions at the last round, by accounting ID.
+    /// The dropped packets of all sessions as last written, by accounting ID.
     pub fn all_drops(&self) -> HashMap<CompactString, u64> {
         let sums = self.shown.lock().sums.clone();
-        sums.iter().map(|(id, sum)| (id.into(), sum.shown.drops)).collect()
+        let mut drops = HashMap::from_iter(sums.iter().map(|(id, sum)| (id.into(), sum.shown.drops)));
+        drops.extend(self.updated.lock().iter().map(|(id, totals)| (id.clone(), totals.drops)));
+        drops
     }
 
     /// Returns whether [`Self::totals`] are at least as high as any totals reported before. Just after a
@@ -165,11 +167,16 @@ impl CounterCheckpoint {
             is_due
         };
         if is_due && self.common.directory.sessions() <= REFRESH_SESSIONS_MAX {
-            self.write_within(self.disk_timeout()).await;
+            self.update_all().await;
         }
     }
 
-    /// Reports and writes the totals of all sessions now, however long the disk takes.
+    /// Reports and writes the totals of all sessions now. A member does not wait for a stalled disk.
+    pub async fn update_all(self: &Arc<Self>) {
+        self.write_within(self.disk_timeout()).await;
+    }
+
+    /// Like [`Self::update_all`], however long the disk takes.
     pub async fn write(self: &Arc<Self>) {
         self.write_within(Duration::MAX).await;
     }
@@ -212,14 +219,17 @@ impl CounterCheckpoint {
             return Some(());
         };
         self.common.metrics.count(Counter::CounterWritesFailed);
-        let is_reported =
-            self.common.members.as_ref().is_some_and(|members| !members.peers().connected().is_empty());
+        let is_reported = self.has_connected_member();
         let effect = match is_reported {
             true => "the other members keep this node's counters",
             false => "the displayed counters are not updated",
         };
         throttled!(warn, %error, "cannot write the traffic counter checkpoint; {effect}");
         is_reported.then_some(())
+    }
+
+    fn has_connected_member(&self) -> bool {
+        self.common.members.as_ref().is_some_and(|members| !members.peers().connected().is_empty())
     }
 
     fn count_live(&self) -> Vec<(CompactString, TrafficTotals)> {
@@ -328,7 +338,7 @@ impl CounterCheckpoint {
     pub async fn keep(self: Arc<Self>) {
         loop {
             let next = clock::since_boot() + self.interval();
-            self.write_within(self.disk_timeout()).await;
+            self.update_all().await;
             // A standalone node samples whenever it publishes.
             if self.common.members.is_some() {
                 self.sample_rates();

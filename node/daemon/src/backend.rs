@@ -1,5 +1,6 @@
 //! Handles the requests that arrive on the control socket.
 
+mod current_counters;
 mod forwarding_audit;
 mod listing;
 mod requests;

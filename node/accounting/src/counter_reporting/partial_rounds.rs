@@ -1,6 +1,6 @@
 //! Updates the totals of the sessions that an operator asks about, at a cost that does not depend on the others.
 //!
-//! Their lines are appended to the files. The highest line of a session counts, and the next round replaces them all.
+//! Their lines are appended to the files. A session's last line has its highest totals, and the next round replaces them all.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use holdfast_members::traffic::counter_files::{CounterFileContents, FILE};
 use holdfast_protocol::SessionIds;
+use tokio::sync::OwnedMutexGuard;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -16,11 +17,19 @@ use super::{CounterCheckpoint, OTHERS_FILE, TASK};
 impl CounterCheckpoint {
     /// Reports, writes and publishes the totals of these sessions, each given with its Acct-Session-Id.
     pub async fn update(self: &Arc<Self>, sessions: Vec<(SessionIds, String)>) -> Option<()> {
+        (!sessions.is_empty()).then_some(())?;
         let (_round, checkpoint) = (self.round.lock().await, self.clone());
         let report = move || TASK.catch(|| checkpoint.report_changed(sessions))?;
         let CounterFileContents { text, others, sums } = spawn_blocking(report).await.ok()??;
-        let files = [(FILE, text), (OTHERS_FILE, others)];
-        self.check_stored(timeout(self.disk_timeout(), self.append(files)).await)?;
+        let mut files = vec![(FILE, text)];
+        files.extend(self.common.members.as_ref().map(|_| (OTHERS_FILE, others)));
+        match self.writing.clone().try_lock_owned().ok().filter(|is_intact| **is_intact) {
+            Some(writing) => {
+                self.check_stored(timeout(self.disk_timeout(), self.append(writing, files)).await)?
+            }
+            // The last write has stalled or failed, and was reported.
+            None => self.has_connected_member().then_some(())?,
+        }
         self.updated.lock().extend(sums.iter().map(|(id, sum)| (id.into(), sum.shown)));
         Some(())
     }
@@ -41,11 +50,12 @@ impl CounterCheckpoint {
     }
 
     /// Appends each text, without its version line.
-    async fn append(&self, files: [(&'static str, String); 2]) -> io::Result<()> {
+    async fn append(
+        &self,
+        mut is_intact: OwnedMutexGuard<bool>,
+        files: Vec<(&'static str, String)>,
+    ) -> io::Result<()> {
         let dir = self.common.config.load().node.data_dir.clone();
-        // A long list asks once for each page, so it must not wait for a stalled disk.
-        let writable = self.writing.clone().try_lock_owned().ok().filter(|is_intact| **is_intact);
-        let mut is_intact = writable.ok_or_else(|| io::Error::other("the last write has not succeeded"))?;
         let append = move |(name, text): &(&str, String)| {
             let Some((_, lines)) = text.split_once('\n').filter(|(_, lines)| !lines.is_empty()) else {
                 return Ok(());

@@ -6,13 +6,11 @@ use std::time::Duration;
 use holdfast_api::server::ITEMS_PER_PAGE;
 use holdfast_api::{
     Answer, ApiBackend, ApiError, InterceptOperation, OperatorAction, Order, Page, Reply, Request,
-    SessionInfo, TunnelOrSessionId,
+    TunnelOrSessionId,
 };
-use holdfast_protocol::{SessionId, TunnelId};
 use holdfast_telemetry::names;
 
 use super::{NodeBackend, find_session};
-use crate::cluster::frozen_queries::unless_hung;
 use crate::commands::shutdown;
 
 impl ApiBackend for NodeBackend {
@@ -20,10 +18,10 @@ impl ApiBackend for NodeBackend {
         Ok(match request {
             Request::Tunnels => Answer::page(self.tunnels(after, ITEMS_PER_PAGE).await?, Reply::Tunnel),
             Request::Sessions { user } => {
-                self.with_current_counters(self.sessions(user.as_deref(), after, ITEMS_PER_PAGE).await?).await
+                self.answer_with(self.sessions(user.as_deref(), after, ITEMS_PER_PAGE).await?, after).await
             }
             Request::Select { selection } => {
-                self.with_current_counters(self.select(&selection, after, ITEMS_PER_PAGE).await?).await
+                self.answer_with(self.select(&selection, after, ITEMS_PER_PAGE).await?, after).await
             }
             Request::Rank { list, order, top } => {
                 let mut ranked = self.rank_list(&list, order, top).await?;
@@ -36,7 +34,7 @@ impl ApiBackend for NodeBackend {
             Request::Sites => Answer::list(self.sites().await?, Reply::Site),
             Request::Pseudowires => Answer::list(self.pseudowires().await?, Reply::Pseudowire),
             Request::Find { who } => {
-                self.with_current_counters(Page { items: self.find(&who).await?, after: None }).await
+                self.answer_with(Page { items: self.find(&who).await?, after: None }, None).await
             }
             Request::Lacs => Answer::list(self.lacs().await?, Reply::Lac),
             Request::Problems => Answer::list(self.problems().await?, Reply::Problem),
@@ -72,6 +70,9 @@ impl ApiBackend for NodeBackend {
                 let mut report = self.why(&who, all).await?;
                 self.update_counters_of(&mut report.sessions).await;
                 self.update_counters_of(&mut report.elsewhere).await;
+                if let Some(wire) = &mut report.pseudowire {
+                    self.update_counters_of_pseudowire(wire).await;
+                }
                 Reply::Why(Box::new(report)).into()
             }
             Request::Holder { address, at_unix_s } => {
@@ -127,31 +128,5 @@ impl ApiBackend for NodeBackend {
     fn user_of(&self, id: TunnelOrSessionId) -> Option<String> {
         let (_, row) = find_session(&self.shared, id)?;
         row.user().map(names::text)
-    }
-}
-
-impl NodeBackend {
-    async fn with_current_counters(&self, mut page: Page<SessionInfo>) -> Answer {
-        self.update_counters_of(&mut page.items).await;
-        Answer::page(page, Reply::Session)
-    }
-
-    /// The web server does without this, because its clients may ask far more often than a disk can sync.
-    async fn update_counters_of(&self, sessions: &mut [SessionInfo]) {
-        let checkpoint = &self.process.checkpoint;
-        let identify = |info: &SessionInfo| {
-            let ids = TunnelId::new(info.tunnel_id).zip(SessionId::new(info.session_id))?;
-            Some((ids, info.acct_session_id.clone()))
-        };
-        unless_hung(&self.process, checkpoint.update(sessions.iter().filter_map(identify).collect())).await;
-        for info in sessions {
-            let totals = checkpoint.totals(&info.acct_session_id);
-            (info.rx_packets, info.rx_octets) = (totals.rx_packets, totals.rx_octets);
-            (info.tx_packets, info.tx_octets) = (totals.tx_packets, totals.tx_octets);
-            // A diagnosis has asked all nodes for their drops.
-            if info.diagnosis.is_none() {
-                info.drops = totals.drops;
-            }
-        }
     }
 }

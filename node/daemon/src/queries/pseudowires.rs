@@ -8,6 +8,7 @@ use holdfast_cluster::records::{Reason, Why};
 use holdfast_config::{Config, PseudowireConfig, Signalling};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::pseudowires::{blocking_reason, carrying_tunnel};
+use holdfast_members::traffic::TrafficTotals;
 use holdfast_protocol::SessionIds;
 use holdfast_table::indexes::directory::SessionIndexEntry;
 use holdfast_table::indexes::pseudowires::{PseudowireState, TrunkFaults};
@@ -69,15 +70,18 @@ pub(crate) fn info(
         ..EthernetInfo::default()
     };
     if let Some(((tunnel, session), facts)) = open {
-        let totals = checkpoint.totals(&facts.row.acct_session_id);
         (info.tunnel_id, info.session_id) = (tunnel.get(), session.get());
         info.owner = shared.table.published().owner(tunnel.group());
         info.peer = shared.directory.tunnel(tunnel).map_or(info.peer, |facts| facts.peer.ip().to_string());
         info.age_seconds = facts.row.ppp.as_ref().map_or(0, |ppp| ppp.lasted(elapsed_ms).as_secs());
-        (info.rx_frames, info.rx_bytes) = (totals.rx_packets, totals.rx_octets);
-        (info.tx_frames, info.tx_bytes, info.drops) = (totals.tx_packets, totals.tx_octets, totals.drops);
+        set_counters(&mut info, checkpoint.totals(&facts.row.acct_session_id));
     }
     info
+}
+
+pub(crate) fn set_counters(info: &mut EthernetInfo, totals: TrafficTotals) {
+    (info.rx_frames, info.rx_bytes) = (totals.rx_packets, totals.rx_octets);
+    (info.tx_frames, info.tx_bytes, info.drops) = (totals.tx_packets, totals.tx_octets, totals.drops);
 }
 
 /// Returns the reason why an open session carries no frames, or `None` if it works.

@@ -1,7 +1,7 @@
 //! Builds and parses the two files that persist the traffic counters.
 //!
 //! Each file has a version line. The file with a node's own counters then has one line per session, and the
-//! other file one per session and node. The module `file_format` defines the lines.
+//! other file one per session and node. Newer versions of some lines may follow. The module `file_format` defines the lines.
 
 use std::collections::HashMap;
 
