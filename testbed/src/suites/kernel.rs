@@ -25,6 +25,8 @@ const ALL_TESTS: &[&str] = &["xdp::"];
 /// forwards correctly, and those that the host's kernel may be unable to run.
 const QUICK_TESTS: &[&str] =
     &["both_paths_produce_the_same_bytes", "reaches_the_ring", "part_of_a_rate_applies", "::debian_kernel::"];
+/// It reads the sources, which the machine lacks. The suite `unit` runs it.
+const NEEDS_SOURCES: &str = "bpf_object_was_compiled_from_the_current_source";
 /// All tests take about twelve minutes of CPU time.
 const TIMEOUT: Duration = Duration::from_secs(1800);
 
@@ -66,7 +68,11 @@ fn run_tests(context: &TestRunContext) -> Result<TestRun, String> {
     let machine = BootFiles::prepare().map_err(|error| error.to_string())?;
     let machine = machine.with_modules(&["drivers/net/vrf"]);
     let names = if context.long { ALL_TESTS } else { QUICK_TESTS };
-    let command = machine.command(tests, &[names, &["--include-ignored"]].concat(), dir.path());
+    let command = machine.command(
+        tests,
+        &[names, &["--include-ignored", "--skip", NEEDS_SOURCES]].concat(),
+        dir.path(),
+    );
     let mut command = command.map_err(|error| error.to_string())?;
     Ok(parse_test_output(run_captured(&mut command, TIMEOUT), names))
 }
