@@ -10,7 +10,7 @@ use std::process::{Command, ExitCode};
 fn main() -> ExitCode {
     let (package, profile) = if env::args_os().nth(1).is_some_and(|command| command == "demo") {
         eprintln!(
-            "Building Holdfast and the demo without optimization. The first build takes three to five minutes on two cores."
+            "Building Holdfast and the demo without optimization. The first build takes three to eight minutes on two cores."
         );
         ("holdfast-demo", "demo")
     } else {
